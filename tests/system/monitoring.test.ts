@@ -158,7 +158,11 @@ t.test('both show a node that died, and end at Ctrl-C', async (t) => {
   const sentence =
     'Degraded: n3 is down. Reads and writes work; one more failure would stop 2 shards and the system shard. ' +
     'There is no spare node to replace n3.';
-  const { cluster: seen } = await untilEvent<PollResult>('looks', 'look', (look) => look.cluster?.sentence === sentence);
+  const { cluster: seen } = await untilEvent<PollResult>(
+    'looks',
+    'look',
+    (look) => look.cluster?.sentence === sentence,
+  );
   t.match(seen, { health: 'degraded', nodes: [{}, {}, { state: 'down', canBeReplaced: false }] });
   await until('kvctl status begins with the same sentence', async () => {
     const { code, stdout } = await cluster.kvctl(['status']);

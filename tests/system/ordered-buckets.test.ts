@@ -202,6 +202,9 @@ t.test('backups keep revisions, markers and history, and a restore never reuses 
   t.match(JSON.parse(await kvctl('backup', 'create', directory, '-o', 'json')), { isFull: false });
   const saved = ['put a 1 1', 'put b 2 2', 'put a 3 3', 'delete b 5', 'delete c 6'];
   t.same(await listing(bucket, { afterRevision: 0 }), saved);
+  t.equal(await kvctl('history', '-b', 'saved', 'b', '-o', 'raw'), '2\tput\t2\n5\tdel\n');
+  t.match(await kvctl('history', '-b', 'saved', 'c'), /^ +6 .* purge/m);
+  t.has(JSON.parse(await kvctl('history', '-b', 'saved', 'c', '-o', 'json')).versions, [{ op: 'del', purged: true }]);
 
   await kvctl('backup', 'restore', directory, 'saved', '--as', 'copy');
   t.same(await listing(store.bucket('copy', { codec: text }), { afterRevision: 0 }), saved);

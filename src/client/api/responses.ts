@@ -23,6 +23,7 @@ import {
   encodeVersions,
   errorHeaders,
   KeyChange,
+  Mark,
   mergedHeaders,
   missingKeyMessage,
   missingLeaseMessage,
@@ -118,11 +119,12 @@ const leaseFactsIn = ({ grantedMs, leftMs, keys, keyCount }: PublicKeyAnswer): B
 
 /** Encodes the versions as the direct client receives them, newest first. */
 function versionsIn({ versions, more }: PublicKeyAnswer): Buffer {
-  const known = (versions ?? []).map(({ revision, op, value, writtenAtMs }) => ({
+  const known = (versions ?? []).map(({ revision, op, value, writtenAtMs, purged }) => ({
     revision: revision ?? 0,
     kind: changeOfWord(op) ?? KeyChange.Put,
     value: asBuffer(value ?? emptyBytes),
     writtenAtMs: writtenAtMs ?? 0,
+    ...(purged === true && { mark: Mark.Purge }),
   }));
   return encodeVersions({ versions: known.reverse(), more: more ?? false });
 }
@@ -249,6 +251,7 @@ function shownVersions(payload: Buffer): NonNullable<PublicKeyAnswer['versions']
       revision: wholeNumber(revision) ?? 0,
       op: textOf(op) ?? '',
       writtenAtMs: wholeNumber(writtenAtMs) ?? null,
+      purged: fields.purged === true,
       value: bytesOfField(fields, 'value') ?? emptyBytes,
     };
   });

@@ -158,11 +158,12 @@ export const toGetResult = (result: OperationResult): GetResult | undefined => {
 export const toHistoryResult = (result: OperationResult): HistoryResult | undefined => {
   if (!result.found) return undefined;
   const { versions, more } = decodeVersions(result.value);
-  const shown = versions.map(({ revision, kind, value, writtenAtMs }) => ({
+  const shown = versions.map(({ revision, kind, value, writtenAtMs, mark }) => ({
     revision,
     op: changeWords[kind],
     value,
     ...(writtenAtMs > 0 ? { writtenAtMs } : {}),
+    ...(changeWords[kind] === 'del' && mark !== undefined ? { purged: true as const } : {}),
   }));
   return { versions: shown.reverse(), revision: result.revision, more, ...toServed(result) };
 };

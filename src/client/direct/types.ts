@@ -106,6 +106,8 @@ export type KeptVersion = {
   readonly value: Buffer;
   /** Milliseconds since 1970, by the time in the shard's log; absent if the bucket kept no versions at that time. */
   readonly writtenAtMs?: number;
+  /** Set if the deletion is the marker of a purge in an ordered bucket, which dropped the older versions. */
+  readonly purged?: true;
 };
 export type HistoryResult = Served & {
   /** The versions, oldest first. */

@@ -66,8 +66,10 @@ function outlookOf(node: NodeId, map: ClusterMap, watch: NodeWatch): string {
   if (receivers(map).filter(({ id }) => isAlive(id)).length < map.replication) {
     return 'there is no spare node for its replicas';
   }
-  const isStuck = (homes: readonly NodeId[]): boolean => homes.includes(node) && 2 * homes.filter(isAlive).length <= homes.length;
-  if (map.shards.map(replicaNodesOf).some(isStuck)) return 'its replicas cannot be moved where their shard has no majority';
+  const isStuck = (homes: readonly NodeId[]): boolean =>
+    homes.includes(node) && 2 * homes.filter(isAlive).length <= homes.length;
+  if (map.shards.map(replicaNodesOf).some(isStuck))
+    return 'its replicas cannot be moved where their shard has no majority';
   const leftMs = Math.max(0, map.settings.downAfterMs - watch.sightOf(node).forMs);
   return `its replicas are moved elsewhere in ${Math.ceil(leftMs / 1000)} s`;
 }

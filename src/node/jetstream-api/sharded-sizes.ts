@@ -25,7 +25,7 @@ export class ShardedSizes {
 
   /** Resolves with lower bounds if the bucket is too large to measure, or a shard cannot be read. */
   async of({ id, name }: Pick<MapBucket, 'id' | 'name'>): Promise<BucketSize> {
-    const { shared } = this;
+    const shared = this.shared;
     const nowMs = this.clock.nowMs();
     for (const [other, { untilMs }] of shared) if (untilMs <= nowMs) shared.delete(other);
     const measure = (maxKeys: number) => measureBucket(this.client, name, { clock: this.clock, timeoutMs, maxKeys });

@@ -5,6 +5,7 @@
  */
 import { type OperationDescription, operationNames, operations } from '../../protocol/operations/index.js';
 import type { Command, Group } from './frame/command.js';
+import type { HelpGroup } from './frame/help.js';
 
 type Load = () => Promise<Command | Group>;
 
@@ -42,27 +43,36 @@ const ofLeases: readonly Entry[] = [
   ['lease', async () => (await import('./commands/lease.js')).lease],
 ];
 
-const ofClusters: readonly Entry[] = [
-  ['init', async () => (await import('./commands/init.js')).init],
-  ['up', async () => (await import('./commands/up.js')).up],
-  ['down', async () => (await import('./commands/down.js')).down],
-  ['demo', async () => (await import('./commands/demo.js')).demo],
-  ['status', async () => (await import('./commands/status.js')).status],
-  ['ui', async () => (await import('./commands/ui.js')).ui],
-  ['bench', async () => (await import('./commands/bench.js')).bench],
-  ['metrics', async () => (await import('./commands/metrics.js')).metrics],
-  ['hot', async () => (await import('./commands/hot.js')).hot],
-  ['slow', async () => (await import('./commands/slow.js')).slow],
-  ['exporter', async () => (await import('./commands/exporter.js')).exporter],
-  ['cluster', async () => (await import('./commands/cluster.js')).cluster],
-  ['node', async () => (await import('./commands/node.js')).node],
-  ['shard', async () => (await import('./commands/shard.js')).shard],
-  ['autoscale', async () => (await import('./commands/autoscale.js')).autoscale],
+const ofBuckets: readonly Entry[] = [
   ['bucket', async () => (await import('./commands/bucket.js')).bucket],
   ['mirror', async () => (await import('./commands/mirror.js')).mirror],
   ['backup', async () => (await import('./commands/backup.js')).backup],
+];
+
+const ofLocalCluster: readonly Entry[] = [
+  ['up', async () => (await import('./commands/up.js')).up],
+  ['down', async () => (await import('./commands/down.js')).down],
+  ['demo', async () => (await import('./commands/demo.js')).demo],
   ['fault', async () => (await import('./commands/fault.js')).fault],
+];
+
+const ofMonitoring: readonly Entry[] = [
+  ['status', async () => (await import('./commands/status.js')).status],
+  ['ui', async () => (await import('./commands/ui.js')).ui],
+  ['hot', async () => (await import('./commands/hot.js')).hot],
+  ['slow', async () => (await import('./commands/slow.js')).slow],
+  ['metrics', async () => (await import('./commands/metrics.js')).metrics],
+  ['exporter', async () => (await import('./commands/exporter.js')).exporter],
+  ['bench', async () => (await import('./commands/bench.js')).bench],
+];
+
+const ofClusters: readonly Entry[] = [
+  ['init', async () => (await import('./commands/init.js')).init],
+  ['cluster', async () => (await import('./commands/cluster.js')).cluster],
+  ['node', async () => (await import('./commands/node.js')).node],
+  ['shard', async () => (await import('./commands/shard.js')).shard],
   ['ring', async () => (await import('./commands/ring.js')).ring],
+  ['autoscale', async () => (await import('./commands/autoscale.js')).autoscale],
 ];
 
 /**
@@ -85,15 +95,30 @@ export const described = operationNames.filter((name) => {
   return condition === undefined && isOfLease !== true && !ofKeys.some(([word]) => word === name);
 });
 
-const catalogue: ReadonlyMap<string, Load> = new Map<string, Load>([
-  ...ofKeys,
-  ...described.map(
-    (name): Entry => [name, async () => (await import('./parts/described-command.js')).describedCommand(name)],
-  ),
-  ...ofLists,
-  ...ofLeases,
-  ...ofClusters,
-]);
+const describedEntries = (isLeaderless: boolean): readonly Entry[] =>
+  described
+    .filter((name) => ((operations[name] as OperationDescription).isOfLeaderless === true) === isLeaderless)
+    .map((name) => [name, async () => (await import('./parts/described-command.js')).describedCommand(name)]);
+
+const groups: readonly (readonly [title: string, entries: readonly Entry[]])[] = [
+  ['Keys', [...ofKeys, ...describedEntries(false)]],
+  ['Many keys', ofLists],
+  ['Sets, maps and flags in leaderless buckets', describedEntries(true)],
+  ['Locks and leases', ofLeases],
+  ['Buckets and backups', ofBuckets],
+  ['A cluster on this machine', ofLocalCluster],
+  ['Monitoring', ofMonitoring],
+  ['Administration', ofClusters],
+];
+
+export const helpGroups: readonly HelpGroup[] = groups.map(([title, entries]) => ({
+  title,
+  names: entries.map(([name]) => name),
+}));
+
+const catalogue: ReadonlyMap<string, Load> = new Map(groups.flatMap(([, entries]) => entries));
+
+export const isCommand = (word: string): boolean => catalogue.has(word) || otherNames.has(word);
 
 /**
  * Loads the command that the first argument names. If it names none, loads all commands, because help, completion and

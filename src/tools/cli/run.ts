@@ -3,7 +3,7 @@
  * with invalid arguments.
  */
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
-import { loadCommands } from './catalogue.js';
+import { helpGroups, isCommand, loadCommands } from './catalogue.js';
 import { briefly, type Command, type Group, nameOf } from './frame/command.js';
 import { commandWord } from './frame/command-words.js';
 import {
@@ -19,6 +19,8 @@ import {
 import { Context, type Dependencies, type GlobalArguments } from './frame/context.js';
 import { reportFailure, UsageError } from './frame/failure.js';
 import { globalOptions } from './frame/global-options.js';
+import { hintFor, inOwnTerms } from './frame/habits.js';
+import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
 import { hideOperands, placeOfCommand, restoreIn, restoreOperand, restoreOperands } from './frame/operands.js';
 import { refuseUnclearVariables, withSpelledSwitches } from './frame/switches.js';
 import { refuseLostValues, typedOptions } from './frame/typed-options.js';
@@ -55,8 +57,9 @@ const takesText = ([first, ...others]: readonly (Command | Group)[]): boolean =>
   first !== undefined && others.length === 0 && !('commands' in first) && first.below === undefined;
 
 async function readLine(given: readonly string[]): Promise<Line> {
-  const { argv, shell } = withoutShell(given);
-  const isCompleting = argv[0] === completionOption;
+  const { argv: typed, shell } = withoutShell(given);
+  const isCompleting = typed[0] === completionOption;
+  const argv = isCompleting ? typed : inOwnTerms(typed, isCommand);
   const place = placeOfCommand(argv);
   // A word that is being completed may still become the name of another command, so load all commands.
   const commands = await loadCommands(isCompleting && place === argv.length - 1 ? undefined : argv[place]);
@@ -69,17 +72,24 @@ async function readLine(given: readonly string[]): Promise<Line> {
 type Execute = (command: Command) => (raw: Record<string, unknown>) => Promise<void>;
 
 /** Registers the commands and their options with yargs. */
-function withCommands(parser: Argv, { argv, place, commands }: Line, env: Io['env'], execute: Execute): Argv {
+function withCommands(
+  parser: Argv,
+  { argv, place, commands, isCompleting }: Line,
+  env: Io['env'],
+  execute: Execute,
+): Argv {
   const typed = argv.slice(place, place + 2);
   const described = (loaded: Command | Group): string =>
     commandWord(loaded).names.some((name) => typed.includes(name)) ? loaded.describe : briefly(loaded.describe);
+  // yargs completes no hidden option.
+  const withHelp = (inner: Argv): Argv => (isCompleting ? inner : withBriefGlobalOptions(inner));
   const add = (outer: Argv, command: Command): Argv =>
     outer.command({
       command: command.command as string,
       describe: described(command),
       builder: (inner: Argv) =>
         takeFromEnvironment(
-          (command.below ?? []).reduce(add, command.builder?.(inner) ?? inner),
+          (command.below ?? []).reduce(add, withHelp(command.builder?.(inner) ?? inner)),
           env,
           command.typedOnly,
         ),
@@ -87,7 +97,7 @@ function withCommands(parser: Argv, { argv, place, commands }: Line, env: Io['en
     });
   const addGroup = (outer: Argv, group: Group): Argv => {
     const needed = `${group.name} needs a command: ${group.commands.map(nameOf).join(', ')}`;
-    const builder = (inner: Argv): Argv => group.commands.reduce(add, inner).demandCommand(1, needed);
+    const builder = (inner: Argv): Argv => group.commands.reduce(add, withHelp(inner)).demandCommand(1, needed);
     return outer.command(group.name, described(group), builder);
   };
   return commands.reduce((all, loaded) => ('commands' in loaded ? addGroup(all, loaded) : add(all, loaded)), parser);
@@ -113,6 +123,9 @@ const withCompletion = (parser: Argv, { argv, commands }: Line, ask: (names: Wan
       return done(typeof offer === 'string' ? [] : [...offer]);
     },
   );
+
+/** How the help begins that lists all commands. */
+const title = 'kvctl -';
 
 const exitCodesText =
   'Options can also be set as environment variables: KVCTL_<OPTION>.\n' +
@@ -151,7 +164,7 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     // kvctl's own texts are in English, so yargs must not translate its part of the help.
     .locale('en')
     .scriptName('kvctl')
-    .usage('kvctl - the command-line client for Ringraft\n\nUsage: $0 <command> [options]')
+    .usage(`${title} the command-line client for Ringraft\n\nUsage: $0 <command> [options]`)
     .parserConfiguration(parserRules);
   const declared = withCompletion(withCommands(empty, line, io.env, execute), line, (names) => {
     wantedNames = names;
@@ -174,13 +187,18 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
       const lacksOperand = message?.startsWith('Not enough');
       // yargs takes the word after an unknown option as its value, and then reports a missing argument instead.
       const unknown = lacksOperand ? undeclaredOption(parser, visible) : undefined;
-      if (unknown !== undefined) throw new UsageError(`Unknown argument: ${unknown}`);
-      const advice = lacksOperand ? '; --help behind the command shows what it takes' : '';
-      throw error ?? new UsageError(`${restoreIn(message, operands)}${advice}`);
+      if (!message) throw error;
+      const problem = unknown === undefined ? message : `Unknown argument: ${unknown}`;
+      const advice = lacksOperand && unknown === undefined ? ['--help behind the command shows what it takes'] : [];
+      const hint = hintFor(problem, visible);
+      if (error && hint === undefined && unknown === undefined) throw error;
+      throw new UsageError([restoreIn(problem, operands), ...advice, ...(hint === undefined ? [] : [hint])].join('; '));
     });
   try {
     await parser.parseAsync([...visible], {}, (_error, _args, output) => {
-      if (output) io.out.write(`${argv[place] === completionWord ? scriptFor(output) : output}\n`);
+      if (!output) return;
+      const text = output.startsWith(title) ? withGroupedCommands(output, helpGroups) : output;
+      io.out.write(`${argv[place] === completionWord ? scriptFor(text) : text}\n`);
     });
     if (wantedNames !== undefined) await writeNames(wantedNames, io, dependencies);
   } catch (error) {

@@ -21,8 +21,8 @@ import {
   judgeNodes,
   judgeRecovery,
   lastBackupOf,
-  reportedLeaders,
   replacementOf,
+  reportedLeaders,
   shardsWithoutLeader,
   verdictOf,
 } from '../health/index.js';
@@ -67,7 +67,11 @@ function shardsOf({ map, nodes }: Seen): readonly ShardSummary[] {
   });
 }
 
-function nodeNews({ status, state, id }: SurveyedNode, { map, nodes, view, rates }: Seen, availability: Availability): NodeSummary {
+function nodeNews(
+  { status, state, id }: SurveyedNode,
+  { map, nodes, view, rates }: Seen,
+  availability: Availability,
+): NodeSummary {
   const entry = map.nodes.find((node) => node.id === id) as MapNode;
   const managed = view?.nodes.find((node) => node.id === id);
   const rate = rates.get(id);

@@ -29,7 +29,9 @@ export const isServing = ({ state }: ShardAvailability): boolean => state === 'w
 
 function availabilityOf(shard: MapShard, reports: readonly Report[], up: ReadonlySet<NodeId>): ShardAvailability {
   const voting = reports.filter(({ replica }) => replica.role !== 'damaged' && replica.role !== 'learner');
-  const [leader] = voting.filter(({ replica }) => replica.role === 'leader').sort((a, b) => b.replica.term - a.replica.term);
+  const [leader] = voting
+    .filter(({ replica }) => replica.role === 'leader')
+    .sort((a, b) => b.replica.term - a.replica.term);
   const isCutOff = ({ id }: Report): boolean =>
     leader?.node.peers?.some(({ nodeId, isSilent }) => nodeId === id && isSilent) === true;
   const working = voting.filter((report) => !isCutOff(report));
@@ -52,7 +54,10 @@ function availabilityOf(shard: MapShard, reports: readonly Report[], up: Readonl
     voters: working.map(({ id }) => id),
     spareVoters: working.length - majority,
     rebuilding: [
-      ...new Set([...reports.filter(isDamaged).map(({ id }) => id), ...(isExpected ? [] : lacking.map(({ nodeId }) => nodeId))]),
+      ...new Set([
+        ...reports.filter(isDamaged).map(({ id }) => id),
+        ...(isExpected ? [] : lacking.map(({ nodeId }) => nodeId)),
+      ]),
     ],
     cutOff: voting.filter(isCutOff).map(({ id }) => id),
   };
@@ -94,7 +99,11 @@ export function holdsOrdered({ arcStart, arcEnd }: MapShard, { ringTag }: MapBuc
  * The shards in which a leaderless bucket refuses reads or writes while only the nodes `up` run. That needs a strict
  * quorum: otherwise any node serves any key.
  */
-export function shardsWithoutQuorum({ shards }: ClusterMap, { merging }: MapBucket, up: readonly NodeId[]): readonly MapShard[] {
+export function shardsWithoutQuorum(
+  { shards }: ClusterMap,
+  { merging }: MapBucket,
+  up: readonly NodeId[],
+): readonly MapShard[] {
   if (merging === undefined) return [];
   if (up.length === 0) return shards;
   const needed = merging.isStrict ? Math.max(merging.writeQuorum, merging.readQuorum) : 0;

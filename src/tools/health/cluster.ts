@@ -13,7 +13,10 @@ export const shardsWithoutLeader = ({ shards }: ClusterMap, leaders: readonly (N
   shards.filter((_, at) => leaders[at] == null).map(({ id }) => id);
 
 /** The cluster is healthy if no finding has the severity `problem`. */
-export function judgeCluster({ nodes, moves, problems }: ClusterView, unled: readonly ShardId[]): readonly ClusterFinding[] {
+export function judgeCluster(
+  { nodes, moves, problems }: ClusterView,
+  unled: readonly ShardId[],
+): readonly ClusterFinding[] {
   const moving = moves.filter(({ shardId }) => !unled.includes(shardId));
   const unwell = nodes
     .filter((node) => !isNodeHealthy(node))

@@ -70,7 +70,8 @@ function causesOf({ map, nodes, away, shards, system }: Seen): readonly string[]
   const inAnyShard = (field: 'cutOff' | 'rebuilding'): readonly NodeId[] =>
     idsOf(nodes.filter(({ id }) => groups.some((group) => group[field].includes(id))));
   const differing = where(
-    (status) => waitingCopiesOf(status).differing > 0 || status.shards.some(({ difference }) => difference !== undefined),
+    (status) =>
+      waitingCopiesOf(status).differing > 0 || status.shards.some(({ difference }) => difference !== undefined),
   );
   const diverged = nodes.flatMap(({ status }) => status?.mirrors ?? []).filter(({ isDiverged }) => isDiverged);
   return [
@@ -80,8 +81,14 @@ function causesOf({ map, nodes, away, shards, system }: Seen): readonly string[]
     ...stated(inAnyShard('rebuilding'), 'has replicas to rebuild', 'have replicas to rebuild'),
     ...stated(where(isDiskFull), 'has a full disk', 'have full disks'),
     ...stated(differing, 'has found replicas that differ', 'have found replicas that differ'),
-    ...stated(diverged.map(({ bucket }) => `mirror ${bucket}`), 'has diverged from its source', 'have diverged from their sources'),
-    ...(map.nodes.length < map.replication ? [`the cluster has ${counted(map.nodes.length, 'node')} for ${map.replication} replicas`] : []),
+    ...stated(
+      diverged.map(({ bucket }) => `mirror ${bucket}`),
+      'has diverged from its source',
+      'have diverged from their sources',
+    ),
+    ...(map.nodes.length < map.replication
+      ? [`the cluster has ${counted(map.nodes.length, 'node')} for ${map.replication} replicas`]
+      : []),
   ];
 }
 
@@ -121,7 +128,9 @@ function leaderlessSentences({ map, buckets, up, shards }: Seen): readonly strin
     sentences.push(`No quorum is left for ${bucketsText('leaderless', stopped)} on ${share} of the ring.`);
   }
   if (working.length > 0 && !shards.every(isServing)) {
-    sentences.push(`${capitalized(bucketsText('leaderless', working))} still ${working.length === 1 ? 'works' : 'work'}, but reads may miss writes.`);
+    sentences.push(
+      `${capitalized(bucketsText('leaderless', working))} still ${working.length === 1 ? 'works' : 'work'}, but reads may miss writes.`,
+    );
   }
   return sentences;
 }
@@ -133,7 +142,9 @@ function nextFailureText({ map, buckets, up, shards, system }: Seen): string {
   const counts = up.map((node) => shards.filter((each) => wouldStop(each, node)).length);
   const most = highest(counts, 0);
   const others = (node: NodeId): readonly NodeId[] => up.filter((other) => other !== node);
-  const leaderless = buckets.filter((bucket) => up.some((node) => shardsWithoutQuorum(map, bucket, others(node)).length > 0));
+  const leaderless = buckets.filter((bucket) =>
+    up.some((node) => shardsWithoutQuorum(map, bucket, others(node)).length > 0),
+  );
   const stopped = [
     ...(most === 0 ? [] : [counted(most, 'shard')]),
     ...(system !== undefined && up.some((node) => wouldStop(system, node)) ? ['the system shard'] : []),
@@ -153,15 +164,26 @@ function replacementSentences(seen: Seen): readonly string[] {
   }
   const all = [map.system, ...map.shards];
   const isPlaced = (id: NodeId): boolean => all.some(({ replicas }) => replicas.some(({ nodeId }) => nodeId === id));
-  const holding = away.map(({ id }) => id).filter((id) => isPlaced(id) || all.some(({ leaving }) => leaving.includes(id)));
-  const whose = (replacement: string): readonly NodeId[] => holding.filter((id) => replacementOf(id, map, nodes, seen) === replacement);
-  const isWaitedFor = (id: NodeId): boolean => isPlaced(id) && map.nodes.some((node) => node.id === id && node.condition === 'up');
-  const about = (ids: readonly NodeId[], sentence: (who: string) => string): readonly string[] => ids.length === 0 ? [] : [sentence(names(ids))];
+  const holding = away
+    .map(({ id }) => id)
+    .filter((id) => isPlaced(id) || all.some(({ leaving }) => leaving.includes(id)));
+  const whose = (replacement: string): readonly NodeId[] =>
+    holding.filter((id) => replacementOf(id, map, nodes, seen) === replacement);
+  const isWaitedFor = (id: NodeId): boolean =>
+    isPlaced(id) && map.nodes.some((node) => node.id === id && node.condition === 'up');
+  const about = (ids: readonly NodeId[], sentence: (who: string) => string): readonly string[] =>
+    ids.length === 0 ? [] : [sentence(names(ids))];
   return [
     ...about(whose('noSpareNode'), (who) => `There is no spare node to replace ${who}.`),
     ...about(whose('noMajority'), (who) => `Shards without a majority cannot move off ${who}.`),
-    ...about(whose('possible').filter(isWaitedFor), (who) => `Other nodes replace ${who} after ${formatAge(map.settings.downAfterMs)} of absence.`),
-    ...about(whose('possible').filter((id) => !isWaitedFor(id)), (who) => `Other nodes are replacing ${who}.`),
+    ...about(
+      whose('possible').filter(isWaitedFor),
+      (who) => `Other nodes replace ${who} after ${formatAge(map.settings.downAfterMs)} of absence.`,
+    ),
+    ...about(
+      whose('possible').filter((id) => !isWaitedFor(id)),
+      (who) => `Other nodes are replacing ${who}.`,
+    ),
   ];
 }
 
@@ -185,7 +207,9 @@ export function verdictOf(map: ClusterMap, nodes: readonly SurveyedNode[]): Verd
   const withoutLeader = new Set(bucketsIn(seen, stopped));
   const facts = {
     unavailableShards: [...unavailable].map(({ id }) => id).sort((a, b) => a - b),
-    unavailableBuckets: seen.buckets.filter((bucket) => withoutLeader.has(bucket) || withoutQuorum(bucket).length > 0).map(({ name }) => name),
+    unavailableBuckets: seen.buckets
+      .filter((bucket) => withoutLeader.has(bucket) || withoutQuorum(bucket).length > 0)
+      .map(({ name }) => name),
   };
   const causes = causesOf(seen);
   const cause = causes.length === 0 ? [] : [`${causes.join('; ')}.`];
@@ -194,7 +218,8 @@ export function verdictOf(map: ClusterMap, nodes: readonly SurveyedNode[]): Verd
   if (unavailable.size > 0) {
     return { state: 'down', sentence: ['Down:', ...cause, ...effects, ...outlook].join(' '), ...facts };
   }
-  if (cause.length + effects.length + outlook.length === 0) return { state: 'healthy', sentence: healthySentence(seen), ...facts };
+  if (cause.length + effects.length + outlook.length === 0)
+    return { state: 'healthy', sentence: healthySentence(seen), ...facts };
   const working = `Reads and writes work; ${nextFailureText(seen)}.`;
   return { state: 'degraded', sentence: ['Degraded:', ...cause, working, ...effects, ...outlook].join(' '), ...facts };
 }

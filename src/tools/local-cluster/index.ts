@@ -29,4 +29,5 @@ export {
   untilEnded,
 } from './restart.js';
 export { type Backend, backends, type LocalNode, type LocalState, readState, serversOf, serverText } from './state.js';
+export { withStartLock } from './state-lock.js';
 export { killLocalCluster, type StartOptions, startLocalCluster, stopLocalCluster } from './supervisor.js';

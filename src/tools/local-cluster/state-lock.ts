@@ -7,20 +7,24 @@
  */
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { RingraftError, randomBetween, systemRandom } from '../../base/index.js';
+import { pause, RingraftError, randomBetween, systemClock, systemRandom } from '../../base/index.js';
 import { isRunning, type LocalProcess, processOf } from './process-facts.js';
 
-const lockFile = /^lock-(\d+)-(\d*)$/;
+/** `lock` guards a change of the files, and `starting` a whole `kvctl up`. */
+type LockName = 'lock' | 'starting';
+
+const lockFile = /^(\w+)-(\d+)-(\d*)$/;
 const timeoutMs = 30_000;
 const maxBackoffMs = 20;
+const maxStartBackoffMs = 200;
 
-const nameOf = ({ pid, startTime = '' }: LocalProcess): string => `lock-${pid}-${startTime}`;
+const nameOf = (lock: LockName, { pid, startTime = '' }: LocalProcess): string => `${lock}-${pid}-${startTime}`;
 
 /** Returns another running process that has a lock file. Removes the stale lock files that it finds. */
-function findRival(directory: string): LocalProcess | undefined {
+function findRival(directory: string, lock: LockName): LocalProcess | undefined {
   for (const name of readdirSync(directory)) {
-    const [, pid, startTime] = lockFile.exec(name) ?? [];
-    if (pid === undefined || Number(pid) === process.pid) continue;
+    const [, kind, pid, startTime] = lockFile.exec(name) ?? [];
+    if (kind !== lock || Number(pid) === process.pid) continue;
     const rival = { pid: Number(pid), startTime: startTime || undefined };
     if (isRunning(rival)) return rival;
     rmSync(join(directory, name), { force: true });
@@ -31,13 +35,13 @@ function findRival(directory: string): LocalProcess | undefined {
 /** Blocks the thread until it has the lock. `work` must be synchronous, and must not take the lock again. */
 export function withStateLock<T>(directory: string, work: () => T): T {
   mkdirSync(directory, { recursive: true });
-  const path = join(directory, nameOf(processOf(process.pid)));
+  const path = join(directory, nameOf('lock', processOf(process.pid)));
   const deadlineMs = performance.now() + timeoutMs;
   for (;;) {
     writeFileSync(path, '');
     let rival: LocalProcess | undefined;
     try {
-      rival = findRival(directory);
+      rival = findRival(directory, 'lock');
       if (rival === undefined) return work();
     } finally {
       rmSync(path, { force: true });
@@ -46,5 +50,30 @@ export function withStateLock<T>(directory: string, work: () => T): T {
       throw new RingraftError('BUSY', `process ${rival.pid} holds the lock on ${directory}`);
     }
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, randomBetween(systemRandom, 1, maxBackoffMs));
+  }
+}
+
+/**
+ * Runs `start` when no other command is starting the cluster. That command's files and processes would look like the leftovers
+ * of a crash, and be replaced. `onWait` is called before each pause, and may throw to give up.
+ */
+export async function withStartLock<T>(
+  directory: string,
+  onWait: (rival: LocalProcess) => void,
+  start: () => Promise<T>,
+): Promise<T> {
+  const path = join(directory, nameOf('starting', processOf(process.pid)));
+  mkdirSync(directory, { recursive: true });
+  for (;;) {
+    writeFileSync(path, '');
+    let rival: LocalProcess | undefined;
+    try {
+      rival = findRival(directory, 'starting');
+      if (rival === undefined) return await start();
+    } finally {
+      rmSync(path, { force: true });
+    }
+    onWait(rival);
+    await pause(systemClock, randomBetween(systemRandom, 1, maxStartBackoffMs));
   }
 }

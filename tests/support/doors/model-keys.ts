@@ -99,8 +99,12 @@ export function effect(state: State, bucket: Bucket, op: string, { key, value, o
       refuseIf(old.value.length > (options.maxOldValueBytes ?? old.value.length), 'TOO_LARGE');
       return { value: old.value, revision: addVersion(state, bucket, key, 'del') };
     case 'del':
-      if (options.purge === true && bucket.entries.delete(key))
-        return { found: true, revision: isOrdered(bucket) ? addVersion(state, bucket, key, 'del') : ++state.clock };
+      if (options.purge === true && bucket.entries.delete(key)) {
+        const revision = ++state.clock;
+        if (isOrdered(bucket))
+          bucket.entries.set(key, { versions: [{ op: 'del', value: '', revision, purged: true }] });
+        return { found: true, revision };
+      }
       return old === undefined ? { found: false } : { found: true, revision: addVersion(state, bucket, key, 'del') };
     default:
       return { revision: store(value, newTtlMs) };

@@ -4,7 +4,12 @@
  */
 import type { Options, Outcome } from './vocabulary.js';
 
-export type Version = { readonly op: 'put' | 'del' | 'expire'; readonly value: string; readonly revision: number };
+export type Version = {
+  readonly op: 'put' | 'del' | 'expire';
+  readonly value: string;
+  readonly revision: number;
+  readonly purged?: true;
+};
 
 export type Entry = {
   /** The newest last. */

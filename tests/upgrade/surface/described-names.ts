@@ -114,10 +114,15 @@ async function helpOf({ run }: typeof cliModule, words: Names): Promise<string> 
 }
 
 /** The command with its flags and their choices, and all commands below it with their aliases. */
-async function commandsFrom(cli: typeof cliModule, words: Names): Promise<Names> {
+async function commandsFrom(cli: typeof cliModule, words: Names, topLines: Names = []): Promise<Names> {
   const command = ['kvctl', ...words].join(' ');
   const names = [command];
-  for (const line of (await helpOf(cli, words)).split('\nExamples:')[0]?.split('\n') ?? []) {
+  const help = await helpOf(cli, words);
+  const lines = help.split(/\nExamples:|\nGlobal Options: /)[0]?.split('\n') ?? [];
+  // A command may only name the global options, which the help of kvctl itself describes.
+  const named: Names = help.split('\nGlobal Options: ')[1]?.match(/--[\w-]+/g) ?? [];
+  const inherited = topLines.filter((line) => named.includes(/^ +(?:-\w, )?(--[\w-]+)/.exec(line)?.[1] ?? ''));
+  for (const line of [...lines, ...inherited]) {
     const listed = (label: string): Names => new RegExp(`\\[${label}: ([^\\]]+)\\]`).exec(line)?.[1]?.split(', ') ?? [];
     const [, short, flag] = /^ +(?:(-\w), )?(--[\w-]+)/.exec(line) ?? [];
     const [, below] = new RegExp(`^ +${command} ([a-z][\\w-]*)`).exec(line) ?? [];
@@ -130,7 +135,7 @@ async function commandsFrom(cli: typeof cliModule, words: Names): Promise<Names>
       names.push(...forms.map((form) => `${command} ${form}`));
     } else if (below !== undefined) {
       names.push(...listed('aliases').map((alias) => `${command} ${alias}`));
-      names.push(...(await commandsFrom(cli, [...words, below])));
+      names.push(...(await commandsFrom(cli, [...words, below], words.length === 0 ? lines : topLines)));
     }
   }
   return names;

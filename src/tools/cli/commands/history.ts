@@ -21,10 +21,10 @@ import { advisedRead } from '../parts/without-majority.js';
 
 const columns = [{ name: 'REVISION', right: true }, { name: 'WRITTEN' }, { name: 'OP' }, { name: 'VALUE' }];
 
-const rowOf = ({ revision, op, value, writtenAtMs }: KeptVersion): readonly (string | number)[] => [
+const rowOf = ({ revision, op, value, writtenAtMs, purged }: KeptVersion): readonly (string | number)[] => [
   revision,
   writtenAtMs === undefined ? '-' : formatTime(writtenAtMs),
-  op,
+  purged ? 'purge' : op,
   op === 'put' ? shownValue(value) : '',
 ];
 
@@ -33,8 +33,8 @@ const itemOf = ({ value, ...version }: KeptVersion): object => ({
   ...(version.op === 'put' ? valueFields(value) : {}),
 });
 
-const lineOf = (context: Context, { revision, op, value }: KeptVersion): string =>
-  `${revision}\t${op}${op === 'put' ? `\t${context.valueText(value)}` : ''}\n`;
+const lineOf = (context: Context, { revision, op, value, purged }: KeptVersion): string =>
+  `${revision}\t${purged ? 'purge' : op}${op === 'put' ? `\t${context.valueText(value)}` : ''}\n`;
 
 export const history: Command = advisedRead({
   command: 'history <key>',

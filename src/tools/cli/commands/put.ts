@@ -14,7 +14,10 @@ type Pair = readonly [name: string, value: string];
 function pairsOf(words: readonly string[]): readonly Pair[] {
   if (words.length % 2 === 1) {
     const last = JSON.stringify(words.at(-1));
-    throw new RingraftError('BAD_REQUEST', `${last} has no value: several keys are given each with its value`);
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `${last} has no value: several keys are given each with its value, and a bucket with -b BUCKET`,
+    );
   }
   const pairs = words.flatMap((word, at): Pair[] => (at % 2 === 0 ? [[word, words[at + 1] as string]] : []));
   const names = pairs.map(([name]) => name);

@@ -89,38 +89,38 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null): NodeRow {
       differing: [],
     };
   }
-    const leading = status.shards.filter(({ role }) => role === 'leader');
-    const unusable = status.shards.filter(
-      ({ role, lastIndex }) => role === 'damaged' || (role === 'learner' && lastIndex === 0),
-    );
-    return {
-      id,
-      running: true,
-      pid: status.pid,
-      memoryBytes: status.memory.residentBytes,
-      replicas: status.shards.length,
-      leaders: leading.length,
-      maxLagEntries: highest(
-        leading.map(({ lagEntries }) => lagEntries ?? 0),
-        0,
-      ),
-      walBytes: status.wal.bytesOnDisk,
-      diskSpeed: status.diskSpeed ?? null,
-      disk: status.disk ?? null,
-      engine: status.engine ?? null,
-      damaged: status.shards
-        .filter(({ role }) => role === 'damaged')
-        .map(({ shardId, damage }) => ({ shardId, reason: damage })),
-      rebuilding: rebuildingOf(status),
-      ...(unusable.length > 0 && unusable.length === status.shards.length && { isEmpty: true }),
-      waitingCopies: waitingCopiesOf(status),
-      ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
-      ...(status.counters.rollbacksFound ? { rollbacksFound: status.counters.rollbacksFound } : {}),
-      differing: leading.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
-      ...(status.mirrors && { mirrors: status.mirrors }),
-      ...(status.credentials && { credentials: status.credentials }),
-      ...(status.lastBackup === undefined ? {} : { lastBackup: status.lastBackup }),
-    };
+  const leading = status.shards.filter(({ role }) => role === 'leader');
+  const unusable = status.shards.filter(
+    ({ role, lastIndex }) => role === 'damaged' || (role === 'learner' && lastIndex === 0),
+  );
+  return {
+    id,
+    running: true,
+    pid: status.pid,
+    memoryBytes: status.memory.residentBytes,
+    replicas: status.shards.length,
+    leaders: leading.length,
+    maxLagEntries: highest(
+      leading.map(({ lagEntries }) => lagEntries ?? 0),
+      0,
+    ),
+    walBytes: status.wal.bytesOnDisk,
+    diskSpeed: status.diskSpeed ?? null,
+    disk: status.disk ?? null,
+    engine: status.engine ?? null,
+    damaged: status.shards
+      .filter(({ role }) => role === 'damaged')
+      .map(({ shardId, damage }) => ({ shardId, reason: damage })),
+    rebuilding: rebuildingOf(status),
+    ...(unusable.length > 0 && unusable.length === status.shards.length && { isEmpty: true }),
+    waitingCopies: waitingCopiesOf(status),
+    ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
+    ...(status.counters.rollbacksFound ? { rollbacksFound: status.counters.rollbacksFound } : {}),
+    differing: leading.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
+    ...(status.mirrors && { mirrors: status.mirrors }),
+    ...(status.credentials && { credentials: status.credentials }),
+    ...(status.lastBackup === undefined ? {} : { lastBackup: status.lastBackup }),
+  };
 }
 
 type Found = {
@@ -160,7 +160,11 @@ async function look(context: Context): Promise<Found> {
   const pids = new Map(local?.nodes.map(({ id, pid }) => [id, pid]));
   const [credentials, surveyed] = await Promise.all([
     checkCredentials(context.login, context.clock),
-    survey(client, map.nodes.map(({ id }) => id), context.timeoutMs),
+    survey(
+      client,
+      map.nodes.map(({ id }) => id),
+      context.timeoutMs,
+    ),
   ]);
   const nodes = surveyed.map((node) => nodeRow(node, pids.get(node.id) ?? null));
   const expiring = judgeCredentials([...nodes, { id: 'kvctl', credentials }]);

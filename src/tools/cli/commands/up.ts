@@ -16,6 +16,7 @@ import {
   findNatsServer,
   installNatsServer,
   isClusterRunning,
+  type LocalProcess,
   type LocalState,
   prepareStateDirectory,
   readBootstrappedCluster,
@@ -26,6 +27,7 @@ import {
   startMissingNodes,
   stopLocalCluster,
   untilReady,
+  withStartLock,
 } from '../../local-cluster/index.js';
 import { fileNames } from '../../security/index.js';
 import { exitCodes, type Gauge, startGauge, write } from '../../terminal/index.js';
@@ -230,6 +232,21 @@ async function startFresh(
   }
 }
 
+/** Waits for any other `kvctl up` of this cluster, and then starts what is still missing. */
+function startAlone(context: Context, args: Arguments, wanted: Wanted): Promise<LocalState> {
+  const { io, stateDirectory } = context;
+  let hasWaited = false;
+  const onWait = ({ pid }: LocalProcess): void => {
+    if (!hasWaited) io.err.write('waiting for another `kvctl up` ...\n');
+    hasWaited = true;
+    if (io.signal.aborted) throw new RingraftError('BUSY', `process ${pid} is starting the local cluster`);
+  };
+  return withStartLock(stateDirectory, onWait, async () => {
+    const founded = wanted.fresh ? undefined : readBootstrappedCluster(stateDirectory, context.configPath);
+    return (await startAgain(context, founded, wanted)) ?? (await startFresh(context, args, founded, wanted));
+  });
+}
+
 export const up: Command = {
   command: 'up',
   describe: 'Start a local cluster: a nats-server and three nodes, or the nodes of the configuration',
@@ -269,8 +286,7 @@ export const up: Command = {
   async run(context, args) {
     const { io, stateDirectory } = context;
     const wanted = wantedBy(context, args);
-    const founded = wanted.fresh ? undefined : readBootstrappedCluster(stateDirectory, context.configPath);
-    const state = (await startAgain(context, founded, wanted)) ?? (await startFresh(context, args, founded, wanted));
+    const state = await startAlone(context, args, wanted);
     await write(io.out, `${serverText(state)}\n`);
     // Print the hint only on a terminal. Scripts want just the address.
     if (io.out.isTTY === true) io.err.write('`kvctl ui` shows it in a browser\n');

@@ -6,6 +6,11 @@ import { defaultTimeout } from './context.js';
 import { outputs } from './outputs.js';
 import type { Argv } from './yargs.js';
 
+export const globalOptionNames = [
+  ...['output', 'bucket', 'server', 'cluster', 'config', 'timeout', 'consistency'],
+  ...['key-encoding', 'value-encoding', 'state-dir'],
+];
+
 export function globalOptions(parser: Argv): Argv {
   return parser
     .option('output', { alias: 'o', choices: outputs, describe: 'Output format', global: true })

@@ -10,6 +10,8 @@ import { inKebabCase } from './yargs.js';
  */
 const operandMark = '\u0000operand';
 
+export const isPlaceholder = (word: string): boolean => word.startsWith(operandMark);
+
 /** Replaces operands with placeholders. `textFrom` is the index from which words are keys and values. */
 export function hideOperands(
   argv: readonly string[],

@@ -10,6 +10,8 @@ export const otherTools: Readonly<Record<string, string>> = {
   benchmark: 'bench',
   buckets: 'bucket ls',
   check: 'bench',
+  bgsave: 'backup create',
+  create: 'bucket create NAME, or cas KEY VALUE --absent',
   config: 'cluster settings',
   'config set': 'cluster set',
   dbsize: 'count',
@@ -19,25 +21,45 @@ export const otherTools: Readonly<Record<string, string>> = {
   endpoint: 'status',
   expire: 'touch KEY --ttl 30s',
   flushdb: 'bucket rm',
+  flushall: 'bucket rm',
   health: 'status',
+  hdel: 'del KEY --field FIELD, in a leaderless bucket of maps',
+  hget: 'get KEY --field FIELD, in a leaderless bucket of maps',
+  hgetall: 'get KEY, in a leaderless bucket of maps',
+  hset: 'put KEY VALUE --field FIELD, in a leaderless bucket of maps',
   incrby: 'incr',
   info: 'status',
   list: 'keys',
+  'make-mirror': 'mirror create',
   member: 'node ls',
+  monitor: 'watch',
+  multi: 'txn',
   'member add': 'node add',
   'member remove': 'node decommission',
   'move-leader': 'shard transfer-leader',
   mset: 'put',
   nodes: 'node ls',
   persist: 'touch KEY --forever',
+  pexpire: 'touch KEY --ttl 500ms',
   ping: 'status',
+  psetex: 'put KEY VALUE --ttl 500ms',
+  psubscribe: 'watch PREFIX',
   pttl: 'ttl KEY -o raw',
-  purge: 'del',
+  purge: 'del KEY --purge',
   restore: 'backup restore',
+  sadd: 'add KEY MEMBER, in a leaderless bucket of sets',
+  save: 'backup create',
   setex: 'put KEY VALUE --ttl 30s',
   setnx: 'cas KEY VALUE --absent',
   shards: 'shard ls',
+  shutdown: 'down',
+  sismember: 'contains KEY MEMBER',
+  slowlog: 'slow',
+  smembers: 'members KEY',
   snapshot: 'backup create',
+  'snapshot status': 'backup verify',
+  srem: 'remove KEY MEMBER',
+  subscribe: 'watch PREFIX',
   'snapshot restore': 'backup restore',
   start: 'up',
   stop: 'down',
@@ -53,6 +75,17 @@ export const otherTools: Readonly<Record<string, string>> = {
   'node rm': 'node decommission',
   'node status': 'node ls',
   'shard status': 'shard ls',
+};
+
+const noCompaction = 'each key keeps a fixed number of versions, which bucket config --history sets';
+
+/** Commands of other tools that have no equivalent, and why none is needed. */
+const notNeeded: Readonly<Record<string, string>> = {
+  compact: noCompaction,
+  compaction: noCompaction,
+  defrag: 'nodes reclaim disk space by themselves',
+  kv: 'leave out "kv", and name the bucket with -b: kvctl get -b BUCKET KEY',
+  select: 'every command names its bucket, with -b BUCKET or KVCTL_BUCKET',
 };
 
 /** The minimum length for a prefix match. A shorter prefix matches too many commands. */
@@ -82,11 +115,13 @@ function refusal(words: readonly string[], at: number, known: readonly CommandWo
   const word = words[at] as string;
   const path = (name: string): string => [...before, name].join(' ');
   const ofOthers = [words.slice(0, at + 2), words.slice(0, at + 1)]
-    .map((some) => some.join(' '))
+    .map((some) => some.join(' ').toLowerCase())
     .find((some) => Object.hasOwn(otherTools, some));
-  const guess = ofOthers === undefined ? near(word, known) : undefined;
-  const places = elsewhere(word, known);
+  const name = word.toLowerCase();
+  const guess = ofOthers === undefined ? near(name, known) : undefined;
+  const places = elsewhere(name, known);
   const unknown = `unknown command "${path(word)}"`;
+  if (at === 0 && Object.hasOwn(notNeeded, name)) return `${unknown}; ${notNeeded[name]}`;
   if (ofOthers !== undefined) return `${unknown}; did you mean ${otherTools[ofOthers]}?`;
   if (guess !== undefined) return `${unknown}; did you mean ${path(guess)}?`;
   if (places.length > 0) return `${unknown}; did you mean ${places.join(' or ')}?`;

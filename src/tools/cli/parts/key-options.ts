@@ -113,5 +113,10 @@ export function warnIfStale(context: Context, served: Served): void {
 
 export function reportMissing(context: Context, key: string): number {
   context.io.err.write(`kvctl: NOT_FOUND: no such key: ${inOneLine(key)}\n`);
+  if (key.endsWith('*')) {
+    context.io.err.write(
+      'kvctl: * is read as part of the key, not as a pattern: scan PREFIX lists keys, del --prefix PREFIX deletes them\n',
+    );
+  }
   return exitCodes.notFound;
 }

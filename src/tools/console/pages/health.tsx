@@ -42,7 +42,10 @@ export function Health({ looks, isBrief = false }: { readonly looks: Polls; read
   const { cluster, failure } = looks;
   const health = healthOf(looks);
   const sentence = failure === undefined ? cluster?.sentence : 'Unreachable: the state of the cluster is unknown.';
-  const reason = failure === undefined ? null : <p>{`${failure}${cluster === undefined ? '' : ' (below is what was seen last)'}`}</p>;
+  const reason =
+    failure === undefined ? null : (
+      <p>{`${failure}${cluster === undefined ? '' : ' (below is what was seen last)'}`}</p>
+    );
   if (isBrief && health === 'healthy') return null;
   return (
     <section class={`health ${health}`}>

@@ -28,7 +28,10 @@ const columns: readonly Column[] = [
 ];
 
 /** Returns the label and the style class of a node's state. */
-function stateOf({ state, condition, leaving, canBeReplaced }: NodeSummary): { readonly text: string; readonly kind: string } {
+function stateOf({ state, condition, leaving, canBeReplaced }: NodeSummary): {
+  readonly text: string;
+  readonly kind: string;
+} {
   if (condition === 'draining' && state === 'up') {
     return { text: canBeReplaced ? `draining, ${leaving} to go` : 'draining, blocked', kind: 'busy' };
   }
@@ -76,7 +79,12 @@ function NodeOrders({ id, condition, state, replicas, canBeReplaced }: NodeSumma
         </button>
       ) : null}
       {condition === 'up' && state === 'up' ? (
-        <button type="button" disabled={isBlocked} title={isBlocked ? blockedDrain : undefined} onClick={() => setDoing('drain')}>
+        <button
+          type="button"
+          disabled={isBlocked}
+          title={isBlocked ? blockedDrain : undefined}
+          onClick={() => setDoing('drain')}
+        >
           Drain ...
         </button>
       ) : (

@@ -51,8 +51,7 @@ function wordsOfFiles(): readonly string[] {
 /** The subcommands that the help of a command lists. */
 async function wordsOfHelp(words: readonly string[]): Promise<readonly string[]> {
   const help = (await kvctl([...words, '--help'])).out.toString();
-  const [, commands = ''] = help.split('\nCommands:\n');
-  const offered = commands.split('\n\n')[0]?.matchAll(/^ {2}kvctl ([a-z -]+)/gm) ?? [];
+  const offered = help.split(/\n(?:Examples|Global Options):/)[0]?.matchAll(/^ {2}kvctl ([a-z -]+)/gm) ?? [];
   return [...offered].map(([, found = '']) => found.trim().split(/ {2}| (?=-)/, 1)[0] as string);
 }
 

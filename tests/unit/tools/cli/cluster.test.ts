@@ -52,7 +52,8 @@ test('status of a healthy cluster: a few lines, and exit code 0', async (t) => {
 
 test('a dead node is said to be replaced only while a replica moves off it', async (t) => {
   const nodes = [aNodeView('n1', { condition: 'down', liveness: 'dead' }), aNodeView('n2'), aNodeView('n3')];
-  const printed = async (moves: ClusterView['moves']) => String((await cluster(['status'], clusterWith(aView(nodes, { moves })))).out);
+  const printed = async (moves: ClusterView['moves']) =>
+    String((await cluster(['status'], clusterWith(aView(nodes, { moves })))).out);
   t.regex(await printed([aMove()]), /n1 is dead and being replaced/);
   t.notRegex(await printed([]), /replaced/);
 });

@@ -77,6 +77,23 @@ test('a command that is killed while it holds the lock blocks no later one', asy
   t.deepEqual(lockFiles(), []);
 });
 
+test('up leaves alone a cluster that another up is starting', async (t) => {
+  const local = localOf(t);
+  for (const id of ['n1', 'n2', 'n3']) local.kill(id);
+  const script = `
+    import { withStartLock } from '${moduleUrl('state-lock')}';
+    await withStartLock(process.argv[1], () => {}, () => new Promise((done) => {
+      console.log('starting');
+      process.stdin.once('data', done);
+    }));`;
+  await untilOutput(runScript(t, script, local.directory));
+  const before = local.recorded;
+  const { code, err } = await local.run(['up'], { clock: systemClock, signal: AbortSignal.timeout(300) });
+  t.not(code, 0);
+  t.regex(err, /^waiting for another `kvctl up`/);
+  t.deepEqual([local.signals, local.recorded], [[], before]);
+});
+
 test('down ends a node that was started while it waited for the others', async (t) => {
   const local = localOf(t);
   local.kill('n3');

@@ -235,7 +235,9 @@ test('help and version go to standard output with exit code 0', async (t) => {
 });
 
 test('help has one line per command, with its aliases, and full details for a named command', async (t) => {
-  for (const words of [[], ['cluster'], ['node'], ['shard'], ['bucket'], ['backup'], ['fault']]) {
+  const [, grouped = ''] = /\nKeys:\n(.*)\n\nGlobal Options:/s.exec(String((await kvctl(['--help'])).out)) ?? [];
+  for (const line of grouped.split(/\n\n[A-Z].*:\n|\n/)) t.regex(line, /^ {2}kvctl /);
+  for (const words of [['cluster'], ['node'], ['shard'], ['bucket'], ['backup'], ['fault']]) {
     const help = (await kvctl([...words, '--help'])).out.toString();
     const [, list = ''] = help.split('\nCommands:\n');
     for (const line of list.split('\n\n', 1)[0]?.split('\n') ?? []) t.regex(line, /^ {2}kvctl /, words.join(' '));

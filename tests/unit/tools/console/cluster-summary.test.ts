@@ -14,7 +14,11 @@ const shard = aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 2 ** 32 }, ids);
 const up = (id: string, counters: Record<string, number> = {}, incarnation = 1): SurveyedNode => ({
   id: nodeId(id),
   state: 'up',
-  status: aNode(id, [7, 0].map((shard) => (id === 'n1' ? aLeader : aShard)({ shardId: shardId(shard) })), { counters, incarnation }),
+  status: aNode(
+    id,
+    [7, 0].map((shard) => (id === 'n1' ? aLeader : aShard)({ shardId: shardId(shard) })),
+    { counters, incarnation },
+  ),
 });
 const down = (id: string): SurveyedNode => ({ id: nodeId(id), state: 'down', status: undefined });
 
@@ -47,7 +51,10 @@ test('the shard counts of nodes match the ring: the system shard is not counted'
 
 test('the summary has the verdict and the findings; a dead node leads nothing', (t) => {
   const view = aView([...threeNodes().slice(0, 2), aNodeView('n3', { liveness: 'dead' })]);
-  t.like(news({ view, nodes: [up('n1'), up('n2'), down('n3')] }), { health: 'degraded', findings: [{ text: 'nodeUnwell' }] });
+  t.like(news({ view, nodes: [up('n1'), up('n2'), down('n3')] }), {
+    health: 'degraded',
+    findings: [{ text: 'nodeUnwell' }],
+  });
   const unled = news({ view, leaders: [nodeId('n1')], nodes: [down('n1'), up('n2'), down('n3')] });
   t.regex(unled.sentence, /^Down: n1 and n3 are down\. 1 of 1 shard \(7\) has no majority/);
   t.is(unled.findings.at(-1)?.text, 'majorityLost');

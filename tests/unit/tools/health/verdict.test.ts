@@ -56,7 +56,12 @@ function judge(map: ClusterMap, down = '', quirks: Quirks = {}) {
 const three = mapOf('123', ['123', '231', '312', '123']);
 const five = mapOf('12345', ['123', '345', '451', '234']);
 const leaderless = (name: string, isStrict: boolean, writeQuorum = 2) =>
-  aBucket({ id: bucketId(9), name, mode: 'leaderless', merging: { kind: 'set', writeQuorum, readQuorum: 2, isStrict } });
+  aBucket({
+    id: bucketId(9),
+    name,
+    mode: 'leaderless',
+    merging: { kind: 'set', writeQuorum, readQuorum: 2, isStrict },
+  });
 
 test('a cluster is healthy during a move or a split, and without its drained nodes', (t) => {
   t.deepEqual(judge(three), {
@@ -95,12 +100,17 @@ test('a degraded cluster says what one more failure would do, and whether the no
 test('without a majority of the system shard, keys work and nothing moves', (t) => {
   const { state, sentence } = judge(mapOf('123456', ['345', '456']), '12');
   t.is(state, 'degraded');
-  t.regex(sentence, /Reads and writes work; .* The system shard has no majority, so no replica can move and no bucket or setting can change\.$/);
+  t.regex(
+    sentence,
+    /Reads and writes work; .* The system shard has no majority, so no replica can move and no bucket or setting can change\.$/,
+  );
 });
 
 test('a cluster that is down names the shards, their share of the ring and the buckets', (t) => {
   const tagIn = (shard: number): number =>
-    Array.from({ length: 99 }, (_, at) => at + 2).find((tag) => ringHash(orderedPrefix(tag)) >>> 30 === shard - 1) as number;
+    Array.from({ length: 99 }, (_, at) => at + 2).find(
+      (tag) => ringHash(orderedPrefix(tag)) >>> 30 === shard - 1,
+    ) as number;
   const ordered = (name: string, shard: number) => aBucket({ id: bucketId(tagIn(shard)), name, ordered: true });
   const buckets = [aBucket(), ordered('jobs', 2), ordered('audit', 1), leaderless('carts', false)];
   t.deepEqual(judge({ ...five, buckets }, '45'), {
@@ -121,7 +131,10 @@ test('a leaderless bucket is down only if its quorum is strict and out of reach'
   t.is(judge(withCarts(false), '12').state, 'degraded');
   t.regex(judge(withCarts(true), '1').sentence, /^Degraded: .* would stop .* and leaderless bucket carts\./);
   t.like(judge(withCarts(true), '12'), { state: 'down', unavailableBuckets: ['carts'] });
-  t.regex(judge(withCarts(true, 3), '1').sentence, /^Down: n1 is down\. No quorum is left for leaderless bucket carts on 100\.0 %/);
+  t.regex(
+    judge(withCarts(true, 3), '1').sentence,
+    /^Down: n1 is down\. No quorum is left for leaderless bucket carts on 100\.0 %/,
+  );
 });
 
 test('a running node counts for nothing while its replica does not vote, or its leader does not hear it', (t) => {
@@ -131,12 +144,18 @@ test('a running node counts for nothing while its replica does not vote, or its 
   const isolated: Quirks = { node: () => ({ peers: [aPeer('n3', 5000, true)] }) };
   t.regex(judge(mapOf('123', ['123']), '', isolated).sentence, /^Degraded: n3 is cut off from other nodes\./);
   t.regex(judge(mapOf('123', ['123']), '2', isolated).sentence, /^Down: .* has no leader/);
-  t.regex(judge(three, '', { replica: (_, shard) => shard === 2 && { role: 'candidate' } }).sentence, /^Down: 1 of 4 shards \(2\) has no leader/);
+  t.regex(
+    judge(three, '', { replica: (_, shard) => shard === 2 && { role: 'candidate' } }).sentence,
+    /^Down: 1 of 4 shards \(2\) has no leader/,
+  );
   t.regex(judge(withShard(three, 0, { isLost: true })).sentence, /^Down: 1 of 4 shards \(1\) has lost all replicas/);
 });
 
 test('full disks stop writes once no replica has space', (t) => {
   const disk = { state: 'full', freeBytes: 0, reserveBytes: 1 } as const;
-  t.regex(judge(three, '', { node: (id) => (id === 'n1' ? { disk } : {}) }).sentence, /^Degraded: n1 has a full disk\./);
+  t.regex(
+    judge(three, '', { node: (id) => (id === 'n1' ? { disk } : {}) }).sentence,
+    /^Degraded: n1 has a full disk\./,
+  );
   t.regex(judge(three, '', { node: () => ({ disk }) }).sentence, /^Down: .* 100\.0 % of the ring cannot be written\.$/);
 });

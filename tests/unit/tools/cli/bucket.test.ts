@@ -131,7 +131,7 @@ test('the same commands create, change and show a leaderless bucket', async (t) 
   const { out } = await bucket(['info', 'carts'], fake);
   t.regex(
     out.toString(),
-    /\nmode +leaderless\n.*\nmerge +set\nwrite-quorum +3\nread-quorum +1\nstrict +yes\nreplicas +not compared yet\n$/s,
+    /\nmode +leaderless\n.*\nmerge +set\nwrite-quorum +3\nread-quorum +1\nstrict +yes\nkeys +0\nsize +0 B\nreplicas +not compared yet\n$/s,
   );
   const { bucket: shown } = JSON.parse((await bucket(['info', 'carts', '-o', 'json'], fake)).out.toString());
   t.like(shown, wish);
@@ -180,7 +180,7 @@ test('ls, info and config without options show the existing buckets, and change 
     t.is(code, 0);
     t.regex(
       out.toString(),
-      /^name +sessions\nid +2\n.*\nttl +1h\nmax-value +64KiB\ncache-share +0.2\nhistory +1\nannounce +no\n(replicas .*\n)?$/s,
+      /^name +sessions\nid +2\n.*\nttl +1h\nmax-value +64KiB\ncache-share +0.2\nhistory +1\nannounce +no\n(keys +0\nsize +0 B\nreplicas .*\n)?$/s,
     );
     const { bucket: shown } = JSON.parse((await bucket([word, 'sessions', '-o', 'json'], fake)).out.toString());
     t.like(shown, { id: 2, name: 'sessions', ttlMs: 3_600_000 });

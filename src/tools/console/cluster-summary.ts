@@ -133,13 +133,8 @@ function findingsOf(seen: Seen, leaders: readonly (NodeId | null)[], words: Form
   const recovery = [...judgeMajorities(map, leaders, silent), ...judgeRecovery(map, wallMs)];
   const backup = judgeBackup(lastBackupOf(nodes.map(({ status }) => status)));
   const found = [...(view === undefined ? [] : judgeCluster(view, unled)), ...judgeNodes(nodes, view), ...backup];
-  const told = [...found, ...recovery].map((one): Finding => ({ severity: one.severity, text: words(one) }));
-  if (view === undefined) {
-    told.unshift({ severity: 'problem', text: 'nobody manages the cluster at the moment' });
-    if (silent.length > 0) told.push({ severity: 'problem', text: `no answer from ${silent.join(', ')}` });
-    if (unled.length > 0)
-      told.push({ severity: 'problem', text: words({ type: 'noLeader', severity: 'problem', shards: unled }) });
-  }
+  const told = [...recovery, ...found].map((one): Finding => ({ severity: one.severity, text: words(one) }));
+  if (view === undefined) told.unshift({ severity: 'problem', text: 'nobody manages the cluster at the moment' });
   // Remove duplicates, because several checks may report the same finding.
   return told.filter(({ text }, at) => told.findIndex((other) => other.text === text) === at);
 }

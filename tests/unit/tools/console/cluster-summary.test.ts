@@ -57,17 +57,17 @@ test('the summary has the verdict and the findings; a dead node leads nothing', 
   });
   const unled = news({ view, leaders: [nodeId('n1')], nodes: [down('n1'), up('n2'), down('n3')] });
   t.regex(unled.sentence, /^Down: n1 and n3 are down\. 1 of 1 shard \(7\) has no majority/);
-  t.is(unled.findings.at(-1)?.text, 'majorityLost');
+  t.is(unled.findings[0]?.text, 'majorityLost');
   t.deepEqual(unled.shards[0]?.leader, null);
 });
 
 test('there is a summary even without a manager', (t) => {
-  const { health, manager, findings } = news({ view: undefined, nodes: [up('n1'), up('n2'), down('n3')] });
-  t.is(health, 'degraded');
+  const { sentence, manager, findings } = news({ view: undefined, nodes: [up('n1'), up('n2'), down('n3')] });
+  t.regex(sentence, /^Degraded: n3 is down\./);
   t.is(manager, null);
   t.deepEqual(
     findings.map(({ text }) => text),
-    ['nobody manages the cluster at the moment', 'no answer from n3'],
+    ['nobody manages the cluster at the moment'],
   );
 });
 

@@ -216,7 +216,6 @@ async function startFresh(
   if (flag(args, 'installNats')) installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
   // Throws if nats-server is missing, before anything is started or written.
   findNatsServer(process.env);
-  prepareStateDirectory(context.stateDirectory);
   const options = startOptions(context, args, founded, wanted);
   try {
     const state = await startLocalCluster(options, process.env, context);
@@ -241,6 +240,8 @@ function startAlone(context: Context, args: Arguments, wanted: Wanted): Promise<
     hasWaited = true;
     if (io.signal.aborted) throw new RingraftError('BUSY', `process ${pid} is starting the local cluster`);
   };
+  // This precedes the lock file, because only an empty directory is ignored as a whole.
+  prepareStateDirectory(stateDirectory);
   return withStartLock(stateDirectory, onWait, async () => {
     const founded = wanted.fresh ? undefined : readBootstrappedCluster(stateDirectory, context.configPath);
     return (await startAgain(context, founded, wanted)) ?? (await startFresh(context, args, founded, wanted));

@@ -26,7 +26,12 @@ const patternWords = (args: Arguments, stem: string): string =>
  */
 export function warnOfPattern(context: Context, args: Arguments): void {
   const stem = stemOf(context, args);
-  if (stem !== undefined) context.io.err.write(`kvctl: ${patternWords(args, stem)}\n`);
+  if (stem === undefined) return;
+  context.io.err.write(`kvctl: ${patternWords(args, stem)}\n`);
+  const argument = prefixArgument(args) ?? '';
+  if (/(^|\.)\*\./.test(argument)) {
+    context.io.err.write(`kvctl: --filter ${shellWord(argument)} takes it as a NATS pattern\n`);
+  }
 }
 
 /**

@@ -39,6 +39,7 @@ test('other lines change nothing, and say what to type', async (t) => {
     ['del user/ --prefix', /kvctl del --prefix PREFIX/],
     ['del user/*', /not as a pattern: .*del --prefix/],
     ['keys user/*', /not as a pattern/],
+    ['keys orders.*.open', /--filter 'orders\.\*\.open'/],
     ['get --prefix user/ --count-only', /kvctl count PREFIX/],
     ['get a --rev=7', /--revision N/],
     ['get --from-key a', /scan --start KEY/],

@@ -11,7 +11,8 @@ export async function loadClassicLevel(): Promise<typeof import('classic-level')
   try {
     // The `classic-level` package reads this environment variable.
     process.env.CLASSIC_LEVEL_PREBUILD ??= withUnpackedBuilds(join(packageRoot(), 'dist', 'leveldb'));
-    return await import('classic-level');
+    // In a bundle, a CommonJS module that is loaded on demand has only a default export.
+    return (await import('classic-level')).default;
   } catch (cause) {
     const remedy =
       '`npm install classic-level@3` compiles it; set CLASSIC_LEVEL_PREBUILD to the directory of that package';

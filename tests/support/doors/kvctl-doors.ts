@@ -148,7 +148,7 @@ export async function flagsOf(command: readonly string[]): Promise<readonly stri
   const known = helps.get(command.join(' '));
   if (known !== undefined) return known;
   const help = (await kvctl([...command, '--help'])).stdout.toString();
-  const listed = [...help.matchAll(/^ {2}(?:-\w, | {4})--([\w-]+)/gm)].map(([, name]) => name as string);
+  const listed = [...help.matchAll(/^ {2}(?:-\w, | {4})?--([\w-]+)/gm)].map(([, name]) => name as string);
   helps.set(
     command.join(' '),
     listed.filter((name) => !globalFlags.includes(name)),

@@ -31,7 +31,10 @@ const bucket = (argv: readonly string[], fake: FakeClient) =>
   kvctl(['bucket', ...argv, '--cluster', 'test'], { client: fake });
 
 const orders = (fake: FakeClient): readonly ManagerRequest[] =>
-  fake.calls.map(({ options }) => options as ManagerRequest).filter(({ op }) => op !== 'map');
+  fake.calls
+    .filter(({ what }) => what !== 'scan')
+    .map(({ options }) => options as ManagerRequest)
+    .filter(({ op }) => op !== 'map');
 
 test('create and config send the settings that were given, in the units of the map', async (t) => {
   const given = [

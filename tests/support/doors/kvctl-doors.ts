@@ -334,5 +334,5 @@ function canBeTyped({ op, options, mistake }: Call): boolean {
   if (op === 'txn.when' || op === 'find.where') {
     return mistake?.type !== 'unknown' && (op === 'find.where' || operands.length === 1);
   }
-  return options.ifAbsent !== false;
+  return options.ifAbsent !== false && !(op.startsWith('txn.') && options.keepTtl === false);
 }

@@ -107,6 +107,7 @@ export function comparisonIn(line: string, read: TextReader): TransactionCompari
 
 const conditionFlags = ['--absent', '--revision'];
 const flagsWithValue = ['--ttl', '--revision', '--bucket'];
+const switches = ['--absent', '--forever', '--keep-ttl'];
 const flagsOf: Readonly<Record<TransactionWork['op'], readonly string[]>> = {
   get: [],
   delete: conditionFlags,
@@ -126,7 +127,7 @@ function takeFlags(words: string[]): ReadonlyMap<string, string> {
     const value = takesValue ? (joined ?? words.splice(at, 1)[0]) : joined;
     if (flags.has(name)) throw wrong(`${name} is given twice`);
     if (takesValue && value === undefined) throw wrong(`${name} takes a value`);
-    if (!takesValue && value !== undefined && flagsOf.touch.includes(name)) throw wrong(`${name} takes no value`);
+    if (value !== undefined && switches.includes(name)) throw wrong(`${name} takes no value`);
     flags.set(name, unquoted(value ?? ''));
   }
   return flags;

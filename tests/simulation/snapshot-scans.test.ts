@@ -91,6 +91,7 @@ test(
     t.deepEqual(await read(s, snapshot, { reverse: true }), before.toReversed());
     const heads = before.map((item) => ({ ...item, value: Buffer.alloc(0) }));
     t.deepEqual(await read(s, snapshot, { keysOnly: true }), heads);
+    t.is(shown(await read(s, snapshot, { filter: ['b', 'c', 'g'] })), 'b=1 c=1');
     const range = { gte: Buffer.from('b'), lt: Buffer.from('e') };
     t.is(shown(await read(s, snapshot, { ...range, reverse: true, limit: 3 })), 'd=1 c=1 brief=1');
   }),
@@ -151,6 +152,7 @@ test(
       if (bucket === 'default')
         t.like(await scan({ snapshotId: snapshotId.replace(/\.n\d$/, '') }), { error: lost }, 'a truncated id');
       t.like(await json(`kv.count.${bucket}`, { snapshotId }), { count: 5 });
+      t.like(await json(`kv.count.${bucket}`, { snapshotId, filter: 'c z' }), { count: 1 });
       t.like(await json(`kv.count.${bucket}`, { snapshot: true }), { count: 6 });
       const last = await scan({ snapshotId, after });
       t.is([...first.items, ...last.items].map(({ key, value }) => key + value).join(), 'a1,b1,c1,d1,e1');

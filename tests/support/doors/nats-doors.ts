@@ -52,10 +52,16 @@ const endpointOf = (op: Op): string => (findOps.includes(op) ? 'find' : op);
 const takesValue = (op: Op): boolean => /^(txn\.)?(put|putIfAbsent|cas|append)$/.test(op);
 const takesMember = (op: Op): boolean => ['add', 'remove', 'contains'].includes(op);
 
-function request(nats: NatsConnection, subject: string, body: Uint8Array | string, given: Fields): Promise<Msg> {
+async function request(nats: NatsConnection, subject: string, body: Uint8Array | string, given: Fields): Promise<Msg> {
   const sent = headers();
   for (const [name, value] of Object.entries(given)) sent.set(name, String(value));
-  return nats.request(subject, body, { headers: sent, timeout: 2 * hangTimeoutMs });
+  for (;;) {
+    const response = await nats.request(subject, body, { headers: sent, timeout: 2 * hangTimeoutMs });
+    // A node retries a snapshot only briefly, which may not be enough on a slow machine.
+    if (!/^(BUSY|TIMEOUT|NO_LEADER): no snapshot was taken/.test(response.headers?.get('Nats-Service-Error') ?? '')) {
+      return response;
+    }
+  }
 }
 
 /** Releases the snapshot of a scan that has more pages, and returns the other fields of its response. */

@@ -49,7 +49,8 @@ export class ScanPauses {
     this.countedMs = nowMs;
     if (this.pauses.size > 0) this.pausedMs += passedMs;
     const earnedMs = this.pauses.size > 0 ? -passedMs : (passedMs * pausedShare) / (1 - pausedShare);
-    this.creditMs = Math.min(maxPauseMs, this.creditMs + earnedMs);
+    // A pause exceeds its credit only if the process stalled, which would have delayed the writes anyway.
+    this.creditMs = Math.max(0, Math.min(maxPauseMs, this.creditMs + earnedMs));
   }
 
   /** Throws BUSY unless a pause may begin now. */

@@ -3,7 +3,7 @@
  * cluster. The whole-store simulation checks snapshots under concurrent writes and faults.
  */
 import test from '#ava';
-import { isRingraftError } from '../../src/base/index.js';
+import { isRingraftError, levelFor } from '../../src/base/index.js';
 import { inSnapshot, type ScanItem, type ScanOptions, snapshotsOf } from '../../src/client/direct/index.js';
 import { maxPauseMs, pausedShare } from '../../src/node/multiraft/backups/scan-pauses.js';
 import {
@@ -206,6 +206,15 @@ test(
     t.is((await read(s, old)).length, 4);
     await s.run(2000);
     await t.throwsAsync(read(s, old), lost);
+  }),
+);
+
+test(
+  'a snapshot is refused until every node knows it',
+  clusterScenario(single, async (t, s) => {
+    s.node('n1').highestLevel = levelFor('snapshotScans') - 1;
+    await s.begin();
+    await t.throwsAsync(take(s), { code: 'CONFIG', message: /is needed for a snapshot/ });
   }),
 );
 

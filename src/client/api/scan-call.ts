@@ -80,7 +80,14 @@ export class ScanCall implements ApiCall<Page> {
     const { gte, lt } = bounds;
     if (!this.form.isInSubject) {
       const options = { reverse, keysOnly, limit, timeoutMs, consistency: consistency ?? null };
-      const fields = { ...options, available: available ?? null, gte, lt: lt ?? null, filter: filter ?? null, ...snapshotFields(snapshot) };
+      const fields = {
+        ...options,
+        available: available ?? null,
+        gte,
+        lt: lt ?? null,
+        filter: filter ?? null,
+        ...snapshotFields(snapshot),
+      };
       return {
         subject: this.subject,
         payload: encodePublicRequest('KvScanRequest', fields),

@@ -36,7 +36,15 @@ export {
   waitingSweepIntervalMs,
 } from './retry-policy.js';
 export { toScanItem } from './scan.js';
-export { boundsAfter, oneOfSamePlace, resumedAfter, type ScanBounds, scanBounds, scanFilter, scanLimit } from './scan-bounds.js';
+export {
+  boundsAfter,
+  oneOfSamePlace,
+  resumedAfter,
+  type ScanBounds,
+  scanBounds,
+  scanFilter,
+  scanLimit,
+} from './scan-bounds.js';
 export { inSnapshot, onPassed, outOfTime, timeLeft, withSizes } from './scan-hooks.js';
 export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './snapshot-reading.js';
 export type { TraceSource } from './trace-source.js';

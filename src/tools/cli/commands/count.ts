@@ -21,7 +21,12 @@ export const count: Command = advisedRead({
   // `KVCTL_PREFIX`, set for `scan`, must not silently reduce the count.
   typedOnly: ['prefix', 'filter'],
   async run(context, args) {
-    const bounds = { ...prefixOf(context, args), ...filterOption(args), ...boundsOf(context, args), ...snapshotOf(context, args) };
+    const bounds = {
+      ...prefixOf(context, args),
+      ...filterOption(args),
+      ...boundsOf(context, args),
+      ...snapshotOf(context, args),
+    };
     const client = await context.connect();
     const keys = await client.count(context.args.bucket, { ...bounds, ...scanLevel(context, args) });
     if (keys === 0) warnOfPattern(context, args);

@@ -98,6 +98,7 @@ test(
     const attempts: readonly (() => Promise<unknown>)[] = [
       () => client.put('default', 'k', 'v', { keepTtl: true }),
       () => client.transact('default', { do: [{ op: 'put', key: 'k', value: 'v', keepTtl: true }] }),
+      () => client.incr('default', 'k', 1, { keepTtl: true }),
       () => client.count('default', { filter: 'a.*' }),
     ];
     for (const attempt of attempts) {

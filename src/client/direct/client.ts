@@ -377,7 +377,7 @@ export class Client extends AdministeredClient implements RingraftClient {
     if (!(time > 0))
       throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${time}`);
     if (operation.maxOldValueBytes > 0) this.oldValues.prepare(operation);
-    if (operation.kind >= OperationKind.Purge || operation.lease !== undefined) {
+    if (operation.kind >= OperationKind.Purge || operation.lease !== undefined || operation.keepsTtl === true) {
       prepareForLevel(operation, this.parts.routes.map);
     }
     const deadlineMs = this.parts.clock.nowMs() + time;

@@ -60,7 +60,7 @@ test('a TTL without a unit is refused, and the error names the unit', (t) => {
   return refuses(t, { append, incr }, [
     [{ ttl: '1h' }, 'unknown option ttl; did you mean ttlMs (milliseconds)?'],
     [{ ttlMs: '1h' }, 'ttlMs is a number of milliseconds, not the text "1h"'],
-    [{ expires: 5 }, 'unknown option expires; known here: ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs'],
+    [{ expires: 5 }, 'unknown option expires; known here: ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl'],
   ]);
 });
 
@@ -70,7 +70,7 @@ test('only a put takes a lease', async (t) => {
     [{ lease: 5 }, 'lease is text or bytes, not 5'],
     [{ leaseRevision: '1' }, 'leaseRevision is a number, not the text "1"'],
   ]);
-  const known = 'ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, field, strict, context, writeQuorum';
+  const known = 'ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl, field, strict, context, writeQuorum';
   await refuses(t, { append }, [[{ lease: '{a}/b' }, `unknown option lease; known here: ${known}`]]);
 });
 
@@ -268,7 +268,7 @@ test('NATS connection options are validated, and no error message contains a pas
     [{ servers: 'nats://me:secret@127.0.0.1' }, 'servers is a list of addresses, not string'],
     [{ timeoutMs: 5 }, 'unknown option timeoutMs; did you mean connectTimeoutMs (milliseconds)?'],
     [{ tls: { cafile: 'ca.pem' } }, 'unknown option cafile; did you mean caFile?'],
-    [{ tls: 'ca.pem' }, 'tls is an object, not the text "ca.pem"'],
+    [{ tls: 'ca.pem' }, 'tls is an object, not string'],
   ] as const) {
     t.is(wrongNatsOption({ ...given, ...options } as never)?.message, message);
   }

@@ -307,8 +307,9 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
       ignores: (op) => (op === 'deletePrefix' ? ['strict', 'writeQuorum'] : (sharedWithLists[op] ?? [])),
       ownNames: (op) => ownFlags[commandOf(op).join(' ')] ?? [],
       canSay: (call) => withParts(call).every(canBeTyped) && !hasElseAlone(call),
-      // A size may have a fraction, as in 1.5GiB.
-      canMistype: (_op, option, value) => isBadAsText(option, value) && !(option.endsWith('Bytes') && value === 1.5),
+      // A size may have a fraction, as in 1.5GiB, and so may a duration in seconds.
+      canMistype: (_op, option, value) =>
+        isBadAsText(option, value) && !((option.endsWith('Bytes') || option === 'markerTtlMs') && value === 1.5),
     },
     kvctlJson: {
       name: 'kvctl txn with JSON',

@@ -60,7 +60,8 @@ export function hintFor(message: string, words: readonly string[]): string | und
   const command = words[placeOfCommand(words)] ?? '';
   const unknown = /^Unknown arguments?: (.*)/.exec(message)?.[1]?.split(', ') ?? [];
   const options = words.filter((word) => word.startsWith('-')).map((word) => word.split('=', 1)[0] as string);
-  const isRefused = (option: string): boolean => message.startsWith('kvctl needs a command') || unknown.includes(option.replace(/^-+/, ''));
+  const isRefused = (option: string): boolean =>
+    message.startsWith('kvctl needs a command') || unknown.includes(option.replace(/^-+/, ''));
   const foreign = options.find((option) => Object.hasOwn(otherOptions, option) && isRefused(option));
   if (foreign !== undefined) return otherOptions[foreign];
   if (message.endsWith('following: prefix')) return `the prefix follows the option: kvctl ${command} --prefix PREFIX`;

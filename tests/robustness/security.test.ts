@@ -373,15 +373,16 @@ function speakPlainly(words: string): Promise<{ readonly said: string; readonly 
 
 t.test('kvctl as an application says DENIED with exit code 7, and does not wait for its time-out', async (t) => {
   for (const args of [
-    ['get', 'k'],
-    ['-b', 'orders', 'get', 'a'],
+    ['-b', 'orders', 'lease', 'ls'],
     ['shard', 'ls'],
     ['cluster', 'status'],
   ]) {
     const { code, stderr } = await as('app-shop', '-t', '10m', ...args);
     t.equal(code, 7, args.join(' '));
-    t.match(stderr, 'DENIED: NATS refuses this user the publish to _kv.main.map');
+    t.match(stderr, "DENIED: NATS refuses this user the publish to _kv.main.map; this needs an administrator's login");
   }
+  const foreign = await as('app-shop', '-t', '10m', 'get', 'k');
+  t.match(foreign, { code: 7, stderr: /DENIED: .* kv\.get\.default.*; -b NAME chooses another bucket/ });
   const lost = join(directory, 'lost.config.json');
   writeFileSync(lost, readFileSync(configOf('admin'), 'utf8').replace('_INBOX.admin', '_INBOX.lost'));
   const { code, stderr } = await kvctl('-c', lost, '-t', '10m', 'get', 'k');

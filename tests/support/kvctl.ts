@@ -6,7 +6,13 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable, Writable } from 'node:stream';
 import { packageRoot } from '../../src/base/index.js';
-import { connect, openJetStream, readChanges, readJetStream } from '../../src/client/connection/index.js';
+import {
+  connect,
+  connectForChanges,
+  openJetStream,
+  readChanges,
+  readJetStream,
+} from '../../src/client/connection/index.js';
 import { run } from '../../src/tools/cli/index.js';
 
 export type RunResult = { readonly code: number | null; readonly stdout: Buffer; readonly stderr: string };
@@ -36,7 +42,7 @@ const collecting = (chunks: Buffer[], onOutput?: KvctlOptions['onOutput']): Writ
 export type KvctlProgram = (args: readonly string[], io: Parameters<typeof run>[1]) => Promise<number>;
 
 const thisBuild: KvctlProgram = (args, io) =>
-  run(args, io, { version, connect, readChanges, readJetStream, openJetStream });
+  run(args, io, { version, connect, connectApplication: connectForChanges, readChanges, readJetStream, openJetStream });
 
 export async function kvctl(
   args: readonly string[],

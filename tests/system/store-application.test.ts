@@ -11,6 +11,7 @@ import { ConflictError, isRingraftError } from '../../src/base/index.js';
 import { connect, json, text } from '../../src/client/sdk/index.js';
 import { kvctlPath, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
+import { kvctl } from '../support/kvctl.js';
 import { SecureCluster } from '../support/secure-cluster.js';
 import { until } from '../support/until.js';
 
@@ -19,6 +20,7 @@ t.setTimeout(hangGuardMs);
 type User = { readonly name: string; readonly visits: number };
 
 const apps = ['--app', 'shop:users', '--app', 'web:carts.web.>', '--app', 'till:stock,sales,carts.till.>'];
+apps.push('--app', 'blog:posts.blog.>,tags.blog.>', '--bucket-kind', 'sales=ordered,tags=set');
 const cluster = await SecureCluster.start(apps, ['--nodes', '1', '--shards', '4']);
 t.teardown(() => cluster.stop());
 const configOf = (user: string): string => cluster.configOf(user);
@@ -200,6 +202,51 @@ t.test('an application with a key prefix queries an index by its whole prefix, o
   t.equal(await carts.findRank(where, 'web.b2', { prefix: 'web.b' }), 1);
   for (const prefix of ['web.a b', 'web..', 'web.>'])
     await t.rejects(carts.findCount(where, { prefix }), { code: 'DENIED', message: /prefix/ }, prefix);
+});
+
+t.test("kvctl's data commands print the same for an application with a key prefix and an administrator", async (t) => {
+  const as = async (user: string, line: string, input = '') => {
+    const { code, stdout, stderr } = await kvctl(['-c', configOf(user), '-t', '60s', ...line.split(' ')], { input });
+    return { code, stdout: stdout.toString(), stderr };
+  };
+  const done = async (line: string, input?: string): Promise<string> => {
+    const { code, stdout, stderr } = await as('app-blog', line, input);
+    t.equal(code, 0, `${line} ${stderr}`);
+    return stdout;
+  };
+  await done('put -b posts blog.1 one --ttl 1h');
+  await done('lease grant -b posts blog.{2} 1h');
+  await done('put -b posts blog.{2}.draft two --lease blog.{2}');
+  await done('txn -b posts', 'value(blog.1) = one\n\nincr blog.count\n');
+  await done('add -b tags blog.1 red --ttl 1h');
+  await done('add -b tags blog.1 green');
+  const reads = ['get blog.1', 'get blog.3', 'mget blog.1 blog.3', 'keys blog.', 'scan blog. -n 1', 'count blog.'];
+  const exports = ['posts', 'tags'].flatMap((name) =>
+    ['ndjson', 'csv'].map((as) => `export - blog. -b ${name} --format ${as}`),
+  );
+  for (const line of [...reads.map((read) => `${read} -b posts`), ...exports]) {
+    t.same(await as('app-blog', line), await as('admin', line), line);
+  }
+  t.match((await as('app-blog', 'export - blog. -b posts')).stderr, 'left out 1 key on a lease');
+
+  const exported = await done('export - blog. -b tags');
+  t.match(exported, /"expiresAtMs":\[null,\d+\]/);
+  await done('import -b tags', exported.replace('blog.1', 'blog.copy'));
+  t.equal(await done('members -b tags blog.copy'), await done('members -b tags blog.1'));
+  const argv = ['lock', 'blog.job', '-b', 'posts', '-c', configOf('app-blog'), '--', 'sh', '-c', 'exit 9'];
+  t.equal((await runProgram(kvctlPath, argv, { cwd: cluster.root })).code, 9);
+  t.match(await as('app-blog', 'export - blog. -b posts --consistency one'), {
+    code: 7,
+    stderr: /an administrator's login/,
+  });
+});
+
+t.test('a bucket has the kind that was chosen, and the way to another kind is named', async (t) => {
+  t.match(JSON.parse(await cluster.output('bucket', 'info', 'sales', '-o', 'json')), { bucket: { ordered: true } });
+  for (const more of [[], ['--if-missing']]) {
+    const refused = await cluster.kvctl('bucket', 'create', 'stock', '--ordered', ...more);
+    t.match(refused, { code: 4, stderr: /kvctl bucket rm.* --bucket-kind or --no-buckets/ });
+  }
 });
 
 t.test('an administrator uses the same interface, and may do more', async (t) => {

@@ -4,6 +4,7 @@ import { isRingraftError, RingraftError } from '../../base/index.js';
 import {
   type BucketSetting,
   bucketSettingList,
+  kindAdvice,
   liveBucket,
   type MapBucket,
   type PolicyName,
@@ -37,9 +38,12 @@ export function checkSameSettings(bucket: MapBucket, wanted: RequestedBucketSett
   if (different.length === 0) return;
   const shown = (value: unknown): string => (value === undefined ? 'not set' : JSON.stringify(value));
   const words = different.map(({ name }) => `${name} is ${shown(actual[name])} instead of ${shown(wanted[name])}`);
+  const isOfKind = different.some(({ name }) => name === 'ordered' || name === 'merge');
+  const isPlain = bucket.ordered !== true && bucket.merging === undefined;
+  const advice = isPlain && (isOfKind || wanted.mode === 'leaderless') ? `. ${kindAdvice}` : '';
   throw new RingraftError(
     'CONFLICT',
-    `bucket ${bucket.name} exists with other settings: ${words.join(', ')}; nothing was changed`,
+    `bucket ${bucket.name} exists with other settings: ${words.join(', ')}; nothing was changed${advice}`,
     { fields: { bucket: bucket.name, settings: different.map(({ name }) => name) } },
   );
 }

@@ -17,6 +17,7 @@ import {
   scanOptions,
   timeLeft,
   toScanItem,
+  withLifetimes,
 } from '../direct/index.js';
 import type { Exchange } from './exchange.js';
 import type { Place } from './key-call.js';
@@ -133,7 +134,7 @@ class Pages {
     this.bounds = resumeAfter === undefined ? undefined : boundsAfter(bounds, resumeAfter, reverse);
     // This page fell back to level `one`, so later pages do not wait for a leader either.
     if (level === 'one') this.consistency = 'one';
-    if (options.withExpiry === true && options.snapshot !== true && pairs.length > 0) {
+    if (options.withExpiry === true && options.snapshot !== true && !options[withLifetimes] && pairs.length > 0) {
       await addExpiries((asked) => this.parts.client.batch(this.place.bucket, asked), pairs);
     }
     return page;
@@ -151,6 +152,7 @@ class Pages {
       limit,
       consistency,
       available: available ?? undefined,
+      lifetimes: options[withLifetimes] === true,
       snapshot: options.snapshot === true ? (this.snapshotId ?? true) : undefined,
     };
     const forMs = this.hasBegun ? (options.stallTimeoutMs ?? timeoutMs) : timeoutMs;
@@ -169,7 +171,7 @@ class Pages {
     const { place, parts } = this;
     const pairs: Page['pairs'] = [];
     for (const listed of page.pairs) {
-      const { key, expiresAtMs } = listed;
+      const { key } = listed;
       const found = await parts.client.get(place.bucket, key, { consistency: this.consistency ?? 'linearizable' });
       if (this.options.snapshot === true && found?.revision !== listed.revision) {
         const message = 'a value of the snapshot is too large for a page (max_payload), and its key has changed since';
@@ -177,7 +179,7 @@ class Pages {
       }
       if (found === undefined) continue;
       const { value, revision, siblings } = found;
-      pairs.push({ key, value, revision, expiresAtMs, beside: besideOf(siblings) });
+      pairs.push({ ...listed, value, revision, beside: besideOf(siblings) });
     }
     return { ...page, pairs };
   }

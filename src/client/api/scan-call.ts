@@ -3,6 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { asBuffer, bytesOfField, bytesOfShown, emptyBytes, RingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
+  encodeLease,
   encodePublicRequest,
   requestHeaders,
   type ScanPair,
@@ -26,6 +27,7 @@ export type PageRequest = {
   readonly limit: number;
   readonly consistency: 'linearizable' | 'one' | undefined;
   readonly available: boolean | undefined;
+  readonly lifetimes: boolean;
   /** `true` takes a new snapshot, and an id continues in that one. */
   readonly snapshot?: true | string | undefined;
 };
@@ -78,8 +80,9 @@ export class ScanCall implements ApiCall<Page> {
   message(timeoutMs: number): Outgoing {
     const { bounds, prefix, filter, reverse, keysOnly, limit, consistency, available, snapshot } = this.asked;
     const { gte, lt } = bounds;
+    const lifetimes = this.asked.lifetimes || null;
     if (!this.form.isInSubject) {
-      const options = { reverse, keysOnly, limit, timeoutMs, consistency: consistency ?? null };
+      const options = { reverse, keysOnly, limit, timeoutMs, lifetimes, consistency: consistency ?? null };
       const fields = {
         ...options,
         available: available ?? null,
@@ -101,6 +104,7 @@ export class ScanCall implements ApiCall<Page> {
       [requestHeaders.keysOnly]: String(keysOnly),
     };
     if (filter !== undefined) headers[requestHeaders.filter] = filter;
+    if (lifetimes) headers[requestHeaders.lifetimes] = 'true';
     if (consistency !== undefined) headers[requestHeaders.consistency] = consistency;
     if (available !== undefined) headers[requestHeaders.available] = String(available);
     if (snapshot !== undefined) headers[requestHeaders[snapshot === true ? 'snapshot' : 'snapshotId']] = `${snapshot}`;
@@ -159,13 +163,17 @@ export function readPage(message: BusMessage, subject: string, bucket: string): 
   if (error !== undefined) throw errorOf(error, bucket);
   const answer = hasProtobuf ? decodeAnswer('KvScanAnswer', message, subject, false) : jsonPage(message, subject);
   if (answer.error) throw errorOf(answer.error, bucket);
-  const pairs = (answer.items ?? []).map(({ key, value, revision, siblings, expiresAtMs }) => ({
-    key: key ? asBuffer(key) : emptyBytes,
-    value: value ? asBuffer(value) : emptyBytes,
-    revision: revision ?? 0,
-    expiresAtMs: expiresAtMs ?? 0,
-    beside: siblings?.length ? besideOf(siblings.map(asBuffer)) : null,
-  }));
+  const pairs = (answer.items ?? []).map(
+    ({ key, value, revision, siblings, expiresAtMs, lease, leaseRevision, memberExpiries }) => ({
+      key: key ? asBuffer(key) : emptyBytes,
+      value: value ? asBuffer(value) : emptyBytes,
+      revision: revision ?? 0,
+      expiresAtMs: expiresAtMs ?? 0,
+      lease: lease ? encodeLease({ name: asBuffer(lease), revision: leaseRevision ?? 0 }) : null,
+      memberExpiries: memberExpiries ?? null,
+      beside: siblings?.length ? besideOf(siblings.map(asBuffer)) : null,
+    }),
+  );
   const { resumeAfter } = answer;
   // Without `resumeAfter`, the scan would restart from the beginning forever.
   if (answer.more && !resumeAfter) throw senseless(subject, 'it does not tell where to go on', false);
@@ -183,6 +191,12 @@ export const besideOf = (siblings: readonly Buffer[] | undefined): NonNullable<S
 
 type JsonItem = Readonly<Record<string, unknown>>;
 
+const lifetimesIn = (fields: JsonItem) => ({
+  lease: bytesOfField(fields, 'lease') ?? null,
+  leaseRevision: Number(fields.leaseRevision ?? 0),
+  memberExpiries: fields.memberExpiries === undefined ? null : JSON.stringify(fields.memberExpiries),
+});
+
 function jsonPage(message: BusMessage, subject: string): ReturnType<typeof decodeAnswer<'KvScanAnswer'>> {
   const page = parseObject(message.payload);
   if (page === undefined || !Array.isArray(page.items)) throw senseless(subject, 'it is no page of a scan', false);
@@ -191,7 +205,7 @@ function jsonPage(message: BusMessage, subject: string): ReturnType<typeof decod
     const key = bytesOfField(fields, 'key');
     if (key === undefined) throw senseless(subject, 'an item has no key', false);
     const numbers = { revision: Number(fields.revision ?? 0), expiresAtMs: Number(fields.expiresAtMs ?? 0) };
-    const read = { key, value: bytesOfField(fields, 'value') ?? null, ...numbers };
+    const read = { key, value: bytesOfField(fields, 'value') ?? null, ...numbers, ...lifetimesIn(fields) };
     return Array.isArray(fields.siblings)
       ? { ...read, siblings: fields.siblings.map((each) => bytesOfShown(each) ?? emptyBytes) }
       : read;

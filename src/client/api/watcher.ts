@@ -1,5 +1,5 @@
 /** Creates the readers for all watches of a process on one cluster. They share one subscription. */
-import { type Clock, type Random, RingraftError } from '../../base/index.js';
+import { type Clock, emptyBytes, type Random, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import type { SourceDescription } from '../../protocol/wire/index.js';
 import type { KeyClient } from '../direct/index.js';
@@ -61,11 +61,15 @@ export class Watcher {
 
   /**
    * Fetches a bucket's settings and its own sources, for a mirror of it. It makes one attempt, and returns undefined if
-   * the node runs release 0.2.
+   * the node runs release 0.2. A user that is limited to some keys must name one of them, or their prefix.
    */
-  async describe(bucket: string, signal: AbortSignal): Promise<SourceDescription | undefined> {
+  async describe(
+    bucket: string,
+    signal: AbortSignal,
+    key: Buffer = emptyBytes,
+  ): Promise<SourceDescription | undefined> {
     checkBucketName(bucket);
-    const apiCall = new DescribeCall(await this.prefix(), bucket);
+    const apiCall = new DescribeCall(await this.prefix(), bucket, key);
     const control = new AbortController();
     const giveUp = (): void => control.abort(signal.reason);
     const late = (): void => control.abort(new RingraftError('TIMEOUT', `no node has described bucket ${bucket}`));

@@ -22,7 +22,7 @@ import {
   type Watched,
   Watcher,
 } from '../api/index.js';
-import { connectClient, type RingraftClient } from '../direct/index.js';
+import { connectClient, type KeyClient, type RingraftClient } from '../direct/index.js';
 
 export type ConnectRequest = {
   /** The login and other NATS settings; undefined for the defaults. */
@@ -82,6 +82,7 @@ export type ReadingOptions = {
 export type Changes = Pick<ChangeReader, 'next' | 'confirm' | 'since' | 'close'>;
 
 export type ChangesConnection = {
+  readonly keys: KeyClient;
   read(watched: Watched, since: string | undefined): Changes;
   readForSite: (...args: Parameters<Watcher['readForSite']>) => Pick<SiteReader, 'next' | 'close'>;
   describe: Watcher['describe'];
@@ -91,7 +92,7 @@ export type ChangesConnection = {
 /** If `cluster` is undefined, service discovery finds the only cluster. */
 export type ChangesRequest = Omit<ConnectRequest, 'cluster'> & { readonly cluster: string | undefined };
 
-/** Opens a connection for watches. It uses only the public subjects, so an application's permissions suffice. */
+/** Opens a connection for watches and keys. It uses only the public subjects, so an application's permissions suffice. */
 export async function connectForChanges(
   request: ChangesRequest,
   onFailing?: ReadingOptions['onFailing'],
@@ -109,6 +110,7 @@ export async function connectForChanges(
       await bus.close();
     };
     return {
+      keys,
       read: (watched, since) => watcher.read(watched, since),
       readForSite: (...args) => watcher.readForSite(...args),
       describe: (...args) => watcher.describe(...args),

@@ -8,8 +8,14 @@ export const timeLeft = Symbol('time left');
 export const inSnapshot = Symbol('in snapshot');
 export const onPassed = Symbol('on passed');
 export const withSizes = Symbol('with sizes');
+export const withLifetimes = Symbol('with lifetimes');
 
 export type ScanHooks = {
+  /**
+   * With `withExpiry`, makes the NATS API client report `lease` and `memberExpiries`, as the direct client does. A node of
+   * release 0.2 refuses that.
+   */
+  readonly [withLifetimes]?: boolean;
   /** Makes the items of a keys-only scan carry `valueBytes`, except those from a node of release 0.2. */
   readonly [withSizes]?: boolean;
   /** With `snapshot`, a snapshot that the caller has taken and will release. Direct client only. */

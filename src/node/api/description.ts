@@ -4,6 +4,7 @@
  */
 import type { RingraftClient } from '../../client/direct/index.js';
 import {
+  areLocksHeld,
   type BucketRules,
   decodeLink,
   decodeNotedRules,
@@ -37,7 +38,11 @@ function rulesOf(bucket: MapBucket, source: BucketRules | undefined): BucketRule
 /** A missing bucket is not an error, because a mirror must still learn which cluster it has reached. */
 export async function describeBucket(client: Client, name: string, nowMs: number): Promise<SourceDescription> {
   const { map } = await client.map();
-  const head = { ...(map.lineage && { cluster: map.lineage.cluster }), nowMs };
+  const head = {
+    ...(map.lineage && { cluster: map.lineage.cluster }),
+    nowMs,
+    ...(areLocksHeld(map, nowMs) && { areLocksHeld: true as const }),
+  };
   const found = liveBucket(map.buckets, name);
   if (found === undefined) return head;
   const bucket = wholeBucket(found);

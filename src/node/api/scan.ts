@@ -4,6 +4,7 @@ import { onPassed, resumedAfter, type ScanItem, type ScanOptions, timeLeft } fro
 import { encodePublicAnswer, fitsHeader } from '../../protocol/wire/index.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
+import { lifetimeFields } from './item-lifetimes.js';
 import { defined, timeoutOf } from './options.js';
 import type { RangeTurn } from './range-reads.js';
 import { type Answer, bytesField, type Form, headersOf, keyAnswer, shownList } from './response.js';
@@ -43,7 +44,8 @@ function scanOptions(fields: Fields): ScanOptions & { readonly limit: number } {
   const after = fields.bytes('after');
   const reverse = fields.boolean('reverse');
   const keysOnly = fields.boolean('keysOnly');
-  const options = { ...bounds, ...defined<ScanOptions>({ reverse, keysOnly }), limit: scanLimitOf(fields) };
+  const withExpiry = fields.boolean('lifetimes');
+  const options = { ...bounds, ...defined<ScanOptions>({ reverse, keysOnly, withExpiry }), limit: scanLimitOf(fields) };
   return after === undefined ? options : resumedAfter(options, after);
 }
 
@@ -77,6 +79,7 @@ async function scan(
     const maxBytes = maxPayloadBytes - surroundingBytes - (snapshotId?.length ?? 0);
     const page = new ScanPage(form, maxBytes, options.keysOnly === true, turn);
     page.snapshotId = snapshotId;
+    page.hasLifetimes = options.withExpiry === true;
     const level = new ScanLevel();
     const items = client.scan(bucket, {
       ...options,
@@ -114,6 +117,7 @@ export class ScanPage {
   private last: Buffer | undefined;
   /** Set for the page of a snapshot. Its items have their expiry times, which no later request could tell. */
   snapshotId: string | undefined;
+  hasLifetimes = false;
 
   constructor(
     private readonly form: Form,
@@ -176,8 +180,10 @@ export class ScanPage {
     return true;
   }
 
-  private encode({ key, value, revision, siblings, expiresAtMs }: ScanItem): Buffer {
-    const expiry = this.snapshotId === undefined || expiresAtMs === undefined ? undefined : { expiresAtMs };
+  private encode(scanned: ScanItem): Buffer {
+    const { key, value, revision, siblings, expiresAtMs } = scanned;
+    const ofSnapshot = this.snapshotId === undefined || expiresAtMs === undefined ? undefined : { expiresAtMs };
+    const expiry = this.hasLifetimes ? lifetimeFields(scanned, this.form) : ofSnapshot;
     if (this.form === 'protobuf') {
       const item = this.keysOnly ? { key, revision, ...expiry } : { key, value, revision, siblings, ...expiry };
       return encodePublicAnswer('KvScanAnswer', { items: [item] });

@@ -8,6 +8,7 @@ import {
   type ClusterMap,
   checkLabels,
   checkNewBucketName,
+  kindAdvice,
   levelOf,
   liveBucket,
   type ManagerRequest,
@@ -42,8 +43,11 @@ export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket
   const { op: _op, name, ringTag, ...set } = order;
   checkNewBucketName(name, levelOf(map));
   const known = liveBucket(map.buckets, name);
-  if (known !== undefined)
-    throw new RingraftError('CONFLICT', `there is a bucket ${name} already, with id ${known.id}`);
+  if (known !== undefined) {
+    const isSharded = known.ordered !== true && known.merging === undefined;
+    const advice = isSharded && (set.ordered === true || set.mode === 'leaderless') ? `. ${kindAdvice}` : '';
+    throw new RingraftError('CONFLICT', `there is a bucket ${name} already, with id ${known.id}${advice}`);
+  }
   checkBucketCount(map);
   const settings = requestedSettings(set, map.replication, undefined, map.epoch + 1);
   const createdAtMs = settings.ordered === true ? wallMs : undefined;

@@ -134,3 +134,8 @@ export function checkNewBucketName(name: string, level = newestFeatureLevel): vo
   const what = `a bucket name with capitals, or with - or _ first, needs feature level ${levelFor('wideBucketNames')}`;
   throw new RingraftError('BAD_REQUEST', `${what}, and the cluster has ${level}`);
 }
+
+/** For a request to create an ordered or leaderless bucket that exists as a sharded one. */
+export const kindAdvice =
+  'The kind of a bucket cannot be changed: if it is unused, remove it with `kvctl bucket rm` and create it again. ' +
+  '`kvctl init --secure` makes sharded buckets unless it gets --bucket-kind or --no-buckets';

@@ -41,6 +41,8 @@ export type SourceDescription = {
   readonly cluster?: string;
   /** The current time on the source cluster's wall clock. */
   readonly nowMs: number;
+  /** Present while the cluster grants no locks after a forced recovery. */
+  readonly areLocksHeld?: true;
   /** Absent: there is no such bucket. */
   readonly rules?: BucketRules;
   /** The bucket's own settings and indexes, without `mirror`. */
@@ -129,6 +131,7 @@ export function decodeDescription(found: unknown): SourceDescription | undefined
   return {
     ...(typeof cluster === 'string' && { cluster }),
     nowMs,
+    ...(found.areLocksHeld === true && { areLocksHeld: true }),
     ...(rules && { rules }),
     ...(isObject(found.bucket) && { bucket: wholeBucket(found.bucket as MapBucket) }),
     ...(isObject(follows) && { follows: { from: String(follows.from), ...(link && { link }) } }),

@@ -39,6 +39,8 @@ export const requestHeaders = {
   exact: 'Kv-Exact',
   fresh: 'Kv-Fresh',
   beat: 'Kv-Beat',
+  describe: 'Kv-Describe',
+  lifetimes: 'Kv-Lifetimes',
   atRevision: 'Kv-At-Revision',
   purge: 'Kv-Purge',
   lease: 'Kv-Lease',

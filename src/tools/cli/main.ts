@@ -3,7 +3,13 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageRoot } from '../../base/index.js';
-import { connect, openJetStream, readChanges, readJetStream } from '../../client/connection/index.js';
+import {
+  connect,
+  connectForChanges,
+  openJetStream,
+  readChanges,
+  readJetStream,
+} from '../../client/connection/index.js';
 import { exitCodes } from '../terminal/index.js';
 import { run } from './run.js';
 
@@ -47,7 +53,7 @@ async function main(): Promise<void> {
   const outlastInterrupt = (): void => {
     outlasts = true;
   };
-  const adapters = { connect, readChanges, readJetStream, openJetStream };
+  const adapters = { connect, connectApplication: connectForChanges, readChanges, readJetStream, openJetStream };
   process.exitCode = await run(process.argv.slice(2), io, {
     version,
     outlastInterrupt,

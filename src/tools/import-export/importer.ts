@@ -9,7 +9,7 @@
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
  */
 import { isRingraftError, mapKey, RingraftError } from '../../base/index.js';
-import type { BatchOperation, RingraftClient, Settled, WriteOptions } from '../../client/direct/index.js';
+import type { BatchOperation, KeyClient, Settled, WriteOptions } from '../../client/direct/index.js';
 import { sourceOf } from './export-text.js';
 import { noMemberExpiries } from './member-expiries.js';
 import { type MergedKind, MergedStoring } from './merged-values.js';
@@ -104,7 +104,7 @@ const sharesAny = (batch: Batch | undefined, uniqueValues: readonly string[]): b
 
 /** Never rejects: an error is returned in `failure`. */
 export async function storeRecords(
-  client: RingraftClient,
+  client: KeyClient,
   bucket: string,
   groups: Groups,
   options: StoreOptions,
@@ -131,7 +131,7 @@ class Importer {
   private firstFailedLine = Number.POSITIVE_INFINITY;
 
   constructor(
-    private readonly client: RingraftClient,
+    private readonly client: KeyClient,
     private readonly bucket: string,
     private readonly options: StoreOptions,
   ) {

@@ -3,6 +3,7 @@ export { type Output, openAtomicFile } from './atomic-file.js';
 export { DistinctKeys } from './distinct-keys.js';
 export { type ExportFormat, type ExportOptions, exportFormats, headingOf, recordText } from './export-text.js';
 export { hasForeignEnding, namedFormat } from './file-name.js';
+export { withFirstKey } from './first-key.js';
 export { type ImportFormat, type ImportOptions, importFormats, openRecords, refuseTextOptions } from './formats.js';
 export { isFaultOfInput, type Stored, storeRecords, withoutKey } from './importer.js';
 export { expiriesIn } from './member-expiries.js';

@@ -13,8 +13,8 @@ import {
 import {
   type BatchOperation,
   type Change,
+  type KeyClient,
   maxEditItems,
-  type RingraftClient,
   type Settled,
   type WriteOptions,
 } from '../../client/direct/index.js';
@@ -138,7 +138,7 @@ export class MergedStoring {
   private takesEdits = true;
 
   constructor(
-    private readonly client: Pick<RingraftClient, 'get' | 'batch'>,
+    private readonly client: Pick<KeyClient, 'get' | 'batch'>,
     private readonly bucket: string,
     private readonly kind: MergedKind,
     private readonly timeoutMs: number,

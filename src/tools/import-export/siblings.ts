@@ -4,7 +4,7 @@
  * other, and a repeated import leaves the same values.
  */
 import { bytesOfShown, RingraftError, shownBytes } from '../../base/index.js';
-import type { BatchOperation, RingraftClient, Settled, WriteOptions } from '../../client/direct/index.js';
+import type { BatchOperation, KeyClient, Settled, WriteOptions } from '../../client/direct/index.js';
 import { atLine } from './record.js';
 
 export function siblingsText(siblings: readonly Buffer[], mayBeText: (text: string) => boolean): string {
@@ -49,7 +49,7 @@ export type SiblingsRecord = {
 
 /** Returns the outcome of the first write that failed, or success. */
 export async function storeSiblings(
-  client: Pick<RingraftClient, 'lookUp' | 'batch'>,
+  client: Pick<KeyClient, 'lookUp' | 'batch'>,
   bucket: string,
   { key, siblings, options }: SiblingsRecord,
   timeoutMs: number,

@@ -274,6 +274,12 @@ function outcomeIn(call: Call, run: RunResult): Outcome {
 
 const omits = (op: Op): readonly string[] => ['error.revision', ...(queryOps.includes(op) ? ['consistency'] : [])];
 
+/** With an application's login kvctl has the same commands on keys, and no admin commands. */
+export function applicationKvctlDoor(config: string, directory: string): Door {
+  const { kvctl: door } = kvctlDoors(config, directory);
+  return { ...door, name: "application's kvctl", ops: door.ops.filter((op) => !adminOps.includes(op)) };
+}
+
 export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 'kvctlJson', Door> {
   const run = (call: Call, words: readonly string[], operands: readonly unknown[], input = ''): Promise<RunResult> => {
     const always = ['-c', config, '-o', 'json', ...(adminOps.includes(call.op) ? [] : ['-b', call.bucket])];

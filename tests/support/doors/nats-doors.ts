@@ -204,7 +204,10 @@ function rawDoor({ application }: Logins, toss: () => boolean): Door {
     lacks,
     ignores,
     canSay,
-    ownNames: (op) => (findOps.includes(op) ? ['Kv-Count', 'Kv-Rank'] : snapshotNames(op, snapshotHeaders)),
+    ownNames: (op) =>
+      findOps.includes(op)
+        ? ['Kv-Count', 'Kv-Rank']
+        : [...snapshotNames(op, snapshotHeaders), ...(op === 'scan' ? ['Kv-Lifetimes'] : [])],
     omits: (op) => (op === 'get' ? ['siblings'] : []),
     canMistype: (op, option, value) => (op === 'find.where' ? isJsonValue(value) : isBadAsText(option, value)),
     send,
@@ -361,6 +364,7 @@ function bodyDoors(
     'changes',
     ...(findOps.includes(op) ? ['where', 'count', 'rank'] : []),
     ...snapshotNames(op, snapshotFields),
+    ...(op === 'scan' ? ['lifetimes'] : []),
     ...(op === 'txn' ? ['if', 'then', 'else'] : []),
   ];
   return [

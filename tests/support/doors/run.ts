@@ -9,7 +9,7 @@ import { type Case, Cases } from './cases.js';
 import { clientDoors } from './client-doors.js';
 import { hangTimeoutMs } from './door.js';
 import { dataBuckets, Generator, keys, lastingIndexes, missingBucket } from './generator.js';
-import { kvctlDoors } from './kvctl-doors.js';
+import { applicationKvctlDoor, kvctlDoors } from './kvctl-doors.js';
 import { readsOfKey } from './model.js';
 import { natsDoors } from './nats-doors.js';
 import { duringOutage, withoutQuorum } from './outage.js';
@@ -21,7 +21,7 @@ import { callOf } from './vocabulary.js';
 /** One node, so that every read level and every leaderless write has one possible result. Four shards, so that transactions span several. */
 export async function openCluster(seed: number) {
   const buckets = [...Object.keys(dataBuckets), missingBucket, 'default'];
-  const init = ['--nodes', 'n1', '--app', `test:${buckets.join(',')}`];
+  const init = ['--nodes', 'n1', '--no-buckets', '--app', `test:${buckets.join(',')}`];
   const cluster = await SecureCluster.start(init, ['--shards', '4']);
   const { nats, cluster: name } = loadConfig(cluster.configOf('admin'));
   const bus = await connectNats({ ...nats, name: 'doors' }, ['client']);
@@ -36,6 +36,7 @@ export async function openCluster(seed: number) {
     admin: storeDoor('administrator', administrator, random),
     app: storeDoor('application', application, random),
     ...kvctlDoors(cluster.configOf('admin'), cluster.root),
+    kvctlApp: applicationKvctlDoor(cluster.configOf('app-test'), cluster.root),
   };
   async function close(): Promise<void> {
     await Promise.all([client.close(), administrator.close(), application.close()]);
@@ -66,7 +67,7 @@ export type Effort = { readonly percent: number; readonly kvctlPercent: number }
 /** Throws at the first difference from the model. Returns the number of steps for each API. */
 export async function runDoors(opened: Opened, effort: Effort): Promise<ReadonlyMap<string, number>> {
   const { seed, random, cluster, administrator } = opened;
-  const { direct, asData, admin, app, kvctl, kvctlJson } = opened.doors;
+  const { direct, asData, admin, app, kvctl, kvctlJson, kvctlApp } = opened.doors;
   const doors = Object.values(opened.doors);
   const session = new Session({
     seed,
@@ -76,7 +77,7 @@ export async function runDoors(opened: Opened, effort: Effort): Promise<Readonly
   const generator = new Generator(random, session);
   const cases = new Cases(session, generator, doors, [direct, admin]);
 
-  // `kvctl init` has made the application's buckets, without the settings.
+  // The model begins without the bucket `default`.
   for (const { name } of await administrator.admin.buckets()) await administrator.admin.removeBucket(name);
   for (const [name, settings] of Object.entries(dataBuckets)) {
     await session.run({ door: admin, call: callOf('createBucket', name, '', '', settings) });
@@ -91,8 +92,11 @@ export async function runDoors(opened: Opened, effort: Effort): Promise<Readonly
     () => requestIdsWithUniqueIndex(session, doors, admin),
   ];
   for (const door of doors) {
-    const isCommand = door === kvctl || door === kvctlJson;
-    planned.push(...(await cases.of(door, isCommand ? effort.kvctlPercent : effort.percent)));
+    const isCommand = [kvctl, kvctlJson, kvctlApp].includes(door);
+    const all = await cases.of(door, isCommand ? effort.kvctlPercent : effort.percent);
+    // Both logins share kvctl's parsing, so a short run tries only a part of the cases with the application's.
+    const count = door === kvctlApp ? Math.ceil((all.length * effort.percent) / 100) : all.length;
+    planned.push(...(count < all.length ? generator.shuffled(all).slice(0, count) : all));
   }
   for (const each of generator.shuffled(planned)) await each();
   for (const name of Object.keys(dataBuckets)) {

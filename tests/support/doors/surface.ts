@@ -130,14 +130,14 @@ async function service({ doors: { raw, json }, logins }: Opened): Promise<Compar
     },
     {
       what: 'request headers',
-      known: [...snakeless(raw, raw.ops), ...watchHeaders, ...snapshotHeaders, 'Kv-Count', 'Kv-Rank'],
+      known: [...snakeless(raw, raw.ops), ...watchHeaders, ...snapshotHeaders, 'Kv-Count', 'Kv-Rank', 'Kv-Lifetimes'],
       actual: Object.values(requestHeaders),
       isOneWay: true,
     },
     message('KvRequest', [...keyOps, 'txn.put'], 'op key value member changes'),
     message('KvChange', [], 'op field members value by ttlMs'),
     message('KvBatchRequest', [], 'ops timeoutMs'),
-    message('KvScanRequest', ['scan'], snapshotFields.join(' ')),
+    message('KvScanRequest', ['scan'], ['lifetimes', ...snapshotFields].join(' ')),
     message('KvFindRequest', ['find'], 'where count rank'),
     message('KvComparison', ['txn.when'], 'key'),
     // An application's `transact` sends the receipt.

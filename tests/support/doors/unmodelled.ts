@@ -18,7 +18,7 @@ export const watchFields = [
   'lineage',
   'describe',
 ];
-export const watchHeaders = ['Kv-Filter', 'Kv-Exact', 'Kv-Since', 'Kv-Timeout', 'Kv-Fresh', 'Kv-Beat'];
+export const watchHeaders = ['Kv-Filter', 'Kv-Exact', 'Kv-Since', 'Kv-Timeout', 'Kv-Fresh', 'Kv-Beat', 'Kv-Describe'];
 
 const login = 'user password token credentialsFile nkeySeedFile credentials nkeySeed inboxPrefix tls';
 const holding = 'ttl wait signal';

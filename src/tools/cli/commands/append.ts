@@ -22,7 +22,7 @@ export const append: Command = {
   async run(context, args) {
     const key = context.key(text(args, 'key'));
     const value = await valueFor(context, args);
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const { bytes, revision } = await client.append(context.args.bucket, key, value, writeOptions(context, args));
     const { output } = context.args;
     if (output === 'json') await write(context.io.out, json({ ...keyFields(key), bytes, revision }));

@@ -137,7 +137,7 @@ async function acquireLock(context: Context): Promise<Held | undefined> {
   try {
     while (!signal.aborted) {
       try {
-        return await lock(await lockParts(context), lockName, { ttlMs: lockTtlMs, signal });
+        return await lock(await lockParts(context, lockName), lockName, { ttlMs: lockTtlMs, signal });
       } catch (error) {
         if (!signal.aborted && !isPassing(error) && !isRingraftError(error, 'LEASE_OVER')) throw error;
         await context.pause(retryMs);

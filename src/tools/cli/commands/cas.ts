@@ -41,7 +41,7 @@ export const cas: Command = {
     const first = context.value(text(args, 'value'));
     const value = replacement === undefined ? first : context.value(replacement);
     const options = { ...writeOptions(context, args), ...(byValue ? { ifValue: first } : {}) };
-    const client = await context.connect();
+    const client = await context.connectKeys();
     try {
       const written = await client.put(context.args.bucket, key, value, options);
       await reportWritten(context, key, written);

@@ -27,7 +27,7 @@ export const count: Command = advisedRead({
       ...boundsOf(context, args),
       ...snapshotOf(context, args),
     };
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const keys = await client.count(context.args.bucket, { ...bounds, ...scanLevel(context, args) });
     if (keys === 0) warnOfPattern(context, args);
     await write(context.io.out, context.args.output === 'json' ? json({ count: keys }) : `${keys}\n`);

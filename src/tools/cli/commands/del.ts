@@ -10,7 +10,7 @@ import { refuseForSeveral, reportEach, severalArguments, takingSeveral } from '.
 
 async function removeOne(context: Context, args: Arguments, name: string): Promise<number> {
   const key = context.key(name);
-  const client = await context.connect();
+  const client = await context.connectKeys();
   const removed = await client.delete(context.args.bucket, key, writeOptions(context, args));
   const { found } = removed;
   if (context.args.output === 'json') {
@@ -26,7 +26,7 @@ async function removeSeveral(context: Context, args: Arguments, names: readonly 
     requestId: '--request-id names one write: remove one key with it',
   });
   const keys = names.map((name) => context.key(name));
-  const client = await context.connect();
+  const client = await context.connectKeys();
   const settled = await client.deleteMany(context.args.bucket, keys, writeOptions(context, args));
   return reportEach(context, { names, keys, settled }, (removed) => ({
     item: { found: removed.found, ...writtenFields(removed) },

@@ -34,7 +34,7 @@ export const elect: Command = {
           `--${ignored} is for a candidate: give a value, or leave it out to see the leader`,
         );
       }
-      const client = await context.connect();
+      const client = await context.connectKeys();
       const key = Buffer.from(leaderKey(name));
       const found = await client.get(context.args.bucket, key, { timeoutMs: context.timeoutMs });
       if (found === undefined) {
@@ -45,7 +45,7 @@ export const elect: Command = {
       return exitCodes.ok;
     }
     const bytes = context.value(value);
-    const held = await stand(await lockParts(context), name, bytes, (own) => own, holdOptions(context, args));
+    const held = await stand(await lockParts(context, name), name, bytes, (own) => own, holdOptions(context, args));
     try {
       const { fencing } = held;
       const shown = { ...keyFields(Buffer.from(leaderKey(name))), fencing };

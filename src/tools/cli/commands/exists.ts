@@ -15,7 +15,7 @@ export const exists: Command = advisedRead({
   typedOnly: typedMerging,
   async run(context, args) {
     const key = context.key(text(args, 'key'));
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const found = await client.exists(context.args.bucket, key, readOptions(context, args));
     if (found !== undefined) warnIfStale(context, found);
     const isThere = found !== undefined;

@@ -1,7 +1,7 @@
 /** kvctl export: writes the keys of a bucket to a file that `kvctl import` can read. */
 import { RingraftError } from '../../../base/index.js';
 import { counted } from '../../../base/text/index.js';
-import type { ScanItem, ScanOptions } from '../../../client/direct/index.js';
+import { type ScanItem, type ScanOptions, withLifetimes } from '../../../client/direct/index.js';
 import {
   type ExportFormat,
   type ExportOptions,
@@ -87,13 +87,14 @@ async function survivingKeys(context: Context, args: Arguments, prefix: ScanOpti
 
 async function currentKeys(context: Context, prefix: ScanOptions): Promise<Source> {
   const { timeoutMs, stallTimeoutMs } = context;
-  const client = await context.connect();
+  const client = await context.connectKeys();
   // In a bucket of mode `available`, the scan falls back to a weaker consistency level when a shard has no leader.
   const levels = new Set<string>();
   const scan = {
     timeoutMs,
     stallTimeoutMs,
     withExpiry: true,
+    [withLifetimes]: true,
     ...prefix,
     onLevel: (level: string) => levels.add(level),
   };
@@ -110,13 +111,13 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
   const prefix = prefixOf(context, args);
   const snapshot = snapshotOf(context, args);
   const isLevelOne = isSalvage(context, args);
-  const client = await context.connect();
+  await (isLevelOne ? context.connect() : context.connectKeys());
   const format = (optionalText(args, 'format') as ExportFormat | undefined) ?? namedFormat(path) ?? 'ndjson';
   let formulas = 0;
   const options = {
     format,
     // NDJSON can always represent siblings, so it needs no lookup of the bucket's merge kind.
-    withSiblings: format !== 'ndjson' && (await mergeKindOf(context, client)) === 'siblings',
+    withSiblings: format !== 'ndjson' && (await mergeKindOf(context, prefix.prefix)) === 'siblings',
     withRevisions: flag(args, 'revisions'),
     keyEncoding: context.args.keyEncoding,
     valueEncoding: context.args.valueEncoding,

@@ -1,7 +1,7 @@
 /** kvctl find: queries a secondary index. */
 import { RingraftError } from '../../../base/index.js';
 import { parseCount, shellWord } from '../../../base/text/index.js';
-import type { FindOptions, FoundItem, RingraftClient } from '../../../client/direct/index.js';
+import type { FindOptions, FoundItem, KeyClient } from '../../../client/direct/index.js';
 import { type IndexSelection, parseCondition, type Where } from '../../../protocol/indexes/index.js';
 import { exitCodes, JoinedWrites, json, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
@@ -83,7 +83,7 @@ export const find: Command = advisedRead({
     if (flag(args, 'count') && rankOf !== undefined) {
       throw new RingraftError('BAD_REQUEST', '--count prints one number, and takes no --rank');
     }
-    const client = await context.connect();
+    const client = await context.connectKeys();
     if (flag(args, 'count')) return printCount(context, await client.findCount(context.args.bucket, where, options));
     if (rankOf !== undefined) return printRank(context, client, where, rankOf, options);
     let more: string | undefined;
@@ -133,7 +133,7 @@ async function printCount({ io, args }: Context, count: number): Promise<number>
 
 async function printRank(
   context: Context,
-  client: RingraftClient,
+  client: KeyClient,
   where: Where,
   key: string,
   options: FindOptions,

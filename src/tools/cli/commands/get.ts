@@ -27,7 +27,7 @@ export const get: Command = advisedRead({
   typedOnly: [...typedMerging, 'revision'],
   async run(context, args) {
     const key = context.key(text(args, 'key'));
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const found = await client.get(context.args.bucket, key, readOptions(context, args));
     if (found === undefined) return reportMissing(context, text(args, 'key'));
     warnIfStale(context, found);

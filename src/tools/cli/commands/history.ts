@@ -48,7 +48,7 @@ export const history: Command = advisedRead({
   typedOnly: [...typedMerging, 'revision'],
   async run(context, args) {
     const key = context.key(text(args, 'key'));
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const found = await client.history(context.args.bucket, key, readOptions(context, args));
     if (found === undefined) return reportMissing(context, text(args, 'key'));
     warnIfStale(context, found);

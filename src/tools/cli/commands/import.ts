@@ -34,6 +34,7 @@ import {
   type Stored,
   storeRecords,
   whole,
+  withFirstKey,
   withoutKey,
 } from '../../import-export/index.js';
 import { exitCodes, json, type Progress, startProgress, write } from '../../terminal/index.js';
@@ -243,11 +244,13 @@ function uniqueValuesIn(bucket: MapBucket | undefined): ((record: ImportedRecord
 
 async function store(context: Context, args: Arguments, work: Work, progress: Progress): Promise<number> {
   const { io } = context;
-  const { aside, records, keys } = work;
-  const client = await context.connect();
+  const { aside, keys } = work;
+  const client = await context.connectKeys();
   const maxRate = optionalCount(args, 'maxRate', '--max-rate', 1);
   const started = performance.now();
-  const bucket = await bucketOf(context, client);
+  const isApplication = (await context.connectApplication()) !== undefined;
+  const { key: first, groups: records } = isApplication ? await withFirstKey(work.records) : { groups: work.records };
+  const bucket = await bucketOf(context, first);
   const merge = bucket?.merging?.kind;
   const done = await storeRecords(client, context.args.bucket, records, {
     timeoutMs: Math.max(context.timeoutMs, 30_000),

@@ -21,7 +21,7 @@ const wholeNumber = /^-?\d{1,16}$/;
  */
 async function withValue(context: Context, key: Buffer, refusal: unknown): Promise<unknown> {
   if (!isRingraftError(refusal, 'BAD_REQUEST')) return refusal;
-  const client = await context.connect();
+  const client = await context.connectKeys();
   const found = await client.get(context.args.bucket, key, { timeoutMs: context.timeoutMs }).catch(() => undefined);
   // The error of a leaderless bucket already explains what the bucket accepts.
   if (found === undefined || found.context !== undefined) return refusal;
@@ -52,7 +52,7 @@ export const incr: Command = {
   async run(context, args) {
     const key = context.key(text(args, 'key'));
     const by = amountFrom(optionalText(args, 'by'));
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const added = client.incr(context.args.bucket, key, by, writeOptions(context, args));
     const counted = await added.catch(async (error: unknown) => {
       throw await withValue(context, key, error);

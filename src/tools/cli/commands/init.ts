@@ -24,6 +24,7 @@ import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { inKebabCase } from '../frame/yargs.js';
+import { bucketKindWords, firstBuckets, openBucketsWords } from '../parts/first-buckets.js';
 import { defaultPort, firstConfig, knownConfig, leafPortOf, parseHost, portOf } from '../parts/first-config.js';
 import { reportRefreshed } from '../parts/refreshed-rights.js';
 import { type ReloadInstructions, reloadInstructions } from '../parts/reload-instructions.js';
@@ -96,6 +97,10 @@ function changeOf(args: Arguments): SecureChange | undefined {
   };
 }
 
+/** The options about the buckets of a new cluster. */
+const bucketOptionIn = (args: Arguments): string | undefined =>
+  args.bucketKind !== undefined ? '--bucket-kind' : args.buckets === undefined ? undefined : '--no-buckets';
+
 function checkChange(args: Arguments): void {
   const made = ['app', 'port', 'nodes', 'jetstreamDomain', 'jetstreamDefault', 'force'].find(
     (name) => args[name] !== undefined,
@@ -113,7 +118,9 @@ function checkChange(args: Arguments): void {
 async function create(context: Context, args: Arguments, directory: string): Promise<Secured> {
   const applications = parseApplications(texts(args, 'app'));
   const known = knownConfig(context);
-  const { jetstreamManagesBuckets, ...config } = firstConfig(context, args, known, applications);
+  const { jetstreamManagesBuckets, ...first } = firstConfig(context, args, known);
+  const { buckets, open } = firstBuckets(args, first.buckets, applications);
+  const config = { ...first, buckets };
   if (known !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
   if (jetstreamManagesBuckets === true) {
     context.io.err.write(
@@ -132,6 +139,7 @@ async function create(context: Context, args: Arguments, directory: string): Pro
   const how = { nowMs: context.clock.wallMs(), force: flag(args, 'force') };
   const secured = await createSecureDirectory(directory, state, config, how);
   loadConfig(join(directory, fileNames.nodes));
+  if (open.length > 0) context.io.err.write(`note: ${openBucketsWords(args, open)}\n`);
   return secured;
 }
 
@@ -185,6 +193,13 @@ async function refresh(context: Context, args: Arguments, directory: string): Pr
 }
 
 async function secure(context: Context, args: Arguments, directory: string): Promise<void> {
+  const ofNewCluster = bucketOptionIn(args);
+  if (ofNewCluster !== undefined && ['refresh', ...changes].some((name) => args[name] !== undefined)) {
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `${ofNewCluster} is for a new directory: use \`kvctl bucket create\` instead`,
+    );
+  }
   if (flag(args, 'refresh')) return refresh(context, args, directory);
   const change = changeOf(args);
   if (change === undefined) {
@@ -220,6 +235,15 @@ export const init: Command = {
         type: 'string',
         requiresArg: true,
         describe: 'An application and its permissions: NAME:bucket[,bucket.prefix.>...] (repeatable)',
+      })
+      .option('bucket-kind', {
+        type: 'string',
+        requiresArg: true,
+        describe: `BUCKET=KIND for a bucket of --app: ${bucketKindWords} (repeatable) [default: sharded]`,
+      })
+      .option('buckets', {
+        type: 'boolean',
+        describe: 'With --no-buckets, the buckets of --app are only granted, and you create them later',
       })
       .option('host', {
         type: 'string',
@@ -266,9 +290,12 @@ export const init: Command = {
   async run(context, args) {
     const directory = optionalText(args, 'secure');
     if (directory === undefined) {
-      const idle = ['app', 'refresh', ...changes].find((name) => args[name] !== undefined);
+      const idle = ['app', 'bucketKind', 'buckets', 'refresh', ...changes].find((name) => args[name] !== undefined);
       if (idle !== undefined)
-        throw new RingraftError('BAD_REQUEST', `--${inKebabCase(idle)} goes with --secure DIRECTORY`);
+        throw new RingraftError(
+          'BAD_REQUEST',
+          `${bucketOptionIn(args) ?? `--${inKebabCase(idle)}`} goes with --secure DIRECTORY`,
+        );
       await writePlain(context, args);
     } else {
       await secure(context, args, resolve(directory));

@@ -19,7 +19,11 @@ export const lock: Command = {
       .example('$0 lock backup --wait 5s -- ./backup.sh', 'exit code 6 if the lock is not acquired within 5s')
       .example('$0 lock backup', 'print the fencing token, and hold the lock until Ctrl-C'),
   async run(context, args) {
-    const held = await take(await lockParts(context), text(args, 'name'), holdOptions(context, args));
+    const held = await take(
+      await lockParts(context, text(args, 'name')),
+      text(args, 'name'),
+      holdOptions(context, args),
+    );
     try {
       const words = texts(args, 'words');
       if (words.length > 0) return await runWhileHeld(context, held, words);

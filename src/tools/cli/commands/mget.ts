@@ -21,7 +21,7 @@ export const mget: Command = {
   async run(context, args) {
     const names = texts(args, 'keys');
     const keys = names.map((name) => context.key(name));
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const { out } = context.io;
     const { output = 'table' } = context.args;
     const items: object[] = [];

@@ -35,7 +35,7 @@ async function putSeveral(context: Context, args: Arguments, words: readonly str
   const names = pairs.map(([name]) => name);
   const keys = names.map((name) => context.key(name));
   const values = pairs.map(([, value]) => context.value(value));
-  const client = await context.connect();
+  const client = await context.connectKeys();
   const entries = keys.map((key, at) => [key, values[at] as Buffer] as const);
   const settled = await client.putMany(context.args.bucket, entries, writeOptions(context, args));
   return reportEach(context, { names, keys, settled }, (written) => ({ item: writtenFields(written) }));
@@ -76,7 +76,7 @@ export const put: Command = {
     }
     const key = context.key(text(args, 'key'));
     const value = await valueFor(context, args);
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const written = await client.put(context.args.bucket, key, value, { ...writeOptions(context, args), ...ofRedis });
     await reportWritten(context, key, written);
     return exitCodes.ok;

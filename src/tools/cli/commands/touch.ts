@@ -29,7 +29,7 @@ export const touch: Command = {
     }
     const key = context.key(text(args, 'key'));
     const { ttlMs, ...options } = writeOptions(context, args);
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const touched = await client.touch(context.args.bucket, key, ttlMs, options);
     const { found } = touched;
     const { output } = context.args;

@@ -24,7 +24,7 @@ export const ttl: Command = advisedRead({
   typedOnly: typedMerging,
   async run(context, args) {
     const key = context.key(text(args, 'key'));
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const found = await client.exists(context.args.bucket, key, readOptions(context, args));
     if (found === undefined) return reportMissing(context, text(args, 'key'));
     warnIfStale(context, found);

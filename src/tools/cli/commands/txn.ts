@@ -86,7 +86,7 @@ export const txn: Command = {
     if (asked.requestId !== undefined && asked.requestId !== requestId) {
       throw new RingraftError('BAD_REQUEST', '--request-id and the requestId of the JSON differ: give one of them');
     }
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const { request } = asked;
     const options = { timeoutMs: context.timeoutMs, ...(requestId === undefined ? {} : { requestId }) };
     const result = await client.transact(context.args.bucket, request, options);

@@ -1,10 +1,11 @@
 /** The context passed to every command: the resolved global options and the connection to the cluster. */
 import { existsSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { type Clock, pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
+import { type Clock, isRingraftError, pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
 import { decodeText, type Encoding, parseDuration } from '../../../base/text/index.js';
 import type {
   ChangePage,
+  ChangesConnection,
   ConnectRequest,
   JetStreamEntry,
   JetStreamStream,
@@ -12,8 +13,9 @@ import type {
   StreamAddress,
   Watched,
 } from '../../../client/connection/index.js';
-import type { Consistency, RingraftClient } from '../../../client/direct/index.js';
+import type { Consistency, KeyClient, RingraftClient } from '../../../client/direct/index.js';
 import { type ClusterConfig, loadConfig } from '../../../protocol/config/index.js';
+import { mapSubject } from '../../../protocol/wire/index.js';
 import {
   effectiveConfigOf,
   type LocalProcesses,
@@ -42,10 +44,15 @@ export type GlobalArguments = {
   readonly typedNames?: readonly string[];
 };
 
+/** A connection that uses only the public subjects. */
+export type ApplicationConnection = Pick<ChangesConnection, 'keys' | 'describe' | 'close'>;
+
 export type Dependencies = {
   /** The version of kvctl. */
   readonly version: string;
   connect(request: ConnectRequest): Promise<RingraftClient>;
+  /** For a user that NATS denies `connect`. Without it, every command needs an administrator. */
+  connectApplication?(request: ConnectRequest): Promise<ApplicationConnection>;
   /** Reads every key of a JetStream key-value bucket. */
   readJetStream(request: Omit<ConnectRequest, 'cluster'>, bucket: string): AsyncIterable<JetStreamEntry>;
   openJetStream(request: Omit<ConnectRequest, 'cluster'>, address: StreamAddress): Promise<JetStreamStream>;
@@ -76,6 +83,7 @@ const longMs = 3_600_000;
 
 export class Context {
   private client: RingraftClient | undefined;
+  private application: ApplicationConnection | undefined;
 
   constructor(
     readonly io: Io,
@@ -268,9 +276,37 @@ export class Context {
     return this.dependencies.connect({ config: localConfig(local), servers: serversOf(local), cluster, timeoutMs });
   }
 
+  /** The client of a command that needs an administrator. */
   async connect(): Promise<RingraftClient> {
-    this.client ??= await this.dependencies.connect({ ...this.target(), timeoutMs: this.timeoutMs });
-    return this.client;
+    try {
+      this.client ??= await this.dependencies.connect({ ...this.target(), timeoutMs: this.timeoutMs });
+      return this.client;
+    } catch (error) {
+      if (!this.isNoAdministrator(error)) throw error;
+      const message = `${error.message}; this needs an administrator's login, such as -c admin.config.json`;
+      throw new RingraftError('DENIED', message, { fields: error.fields, cause: error });
+    }
+  }
+
+  private isNoAdministrator(error: unknown): error is RingraftError {
+    return isRingraftError(error, 'DENIED') && error.fields.subject === mapSubject(this.cluster);
+  }
+
+  /** Returns undefined if the user is an administrator. */
+  async connectApplication(): Promise<ApplicationConnection | undefined> {
+    if (this.application !== undefined) return this.application;
+    try {
+      await this.connect();
+    } catch (error) {
+      if (!this.isNoAdministrator(error) || this.dependencies.connectApplication === undefined) throw error;
+      this.application = await this.dependencies.connectApplication({ ...this.target(), timeoutMs: this.timeoutMs });
+    }
+    return this.application;
+  }
+
+  /** The client of a command on keys, which works with an application's login too. */
+  async connectKeys(): Promise<KeyClient> {
+    return (await this.connectApplication())?.keys ?? this.connect();
   }
 
   /**
@@ -333,7 +369,9 @@ export class Context {
 
   async close(): Promise<void> {
     await this.client?.close();
+    await this.application?.close();
     this.client = undefined;
+    this.application = undefined;
   }
 
   key(text: string): Buffer {

@@ -6,9 +6,10 @@ export class UsageError extends Error {}
 
 /**
  * If the message reports an unknown bucket, node or shard without listing the existing ones, suggests the command that
- * lists them.
+ * lists them. An application that is denied the bucket `default` has probably not named its own.
  */
 function adviceFor(message: string): string {
+  if (/the publish to [^.\s]+\.[a-z-]+\.default(?![\w-])/.test(message)) return '; -b NAME chooses another bucket';
   const [, kind] = /has no (bucket|node|shard) \S+$/.exec(message) ?? [];
   return kind === undefined ? '' : `; \`kvctl ${kind} ls\` lists those there are`;
 }

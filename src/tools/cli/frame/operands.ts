@@ -64,7 +64,7 @@ export function restoreOperands(args: Record<string, unknown>, operands: readonl
 
 const repeatable = [
   ...['--add', '--remove', '--node'],
-  ...['--app', '--host', '--add-app', '--remove-app', '--rotate-key'],
+  ...['--app', '--bucket-kind', '--host', '--add-app', '--remove-app', '--rotate-key'],
 ];
 
 /** `--nodes` takes names, which add up, or a count, of which the last wins. */

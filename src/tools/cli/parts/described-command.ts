@@ -171,7 +171,7 @@ export function describedCommand(name: OperationName): Command {
       const key = context.key(text(args, 'key'));
       const options = isRead ? readOptions(context, args) : writeOptions(context, args);
       const operation = { ...(await operationOf(context, args, description)), key, options } as BatchOperation;
-      const client = await context.connect();
+      const client = await context.connectKeys();
       const { result } = await client.run(context.args.bucket, operation);
       if (result === undefined) return reportMissing(context, text(args, 'key'));
       return printResult(context, key, result, description.tells);

@@ -1,12 +1,13 @@
 /** Builds the initial cluster configuration from the options of `kvctl init`. */
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
-import { highest, RingraftError, readTextFile } from '../../../base/index.js';
+import { RingraftError, readTextFile } from '../../../base/index.js';
 import { parseCount, parseId, parseNodeId } from '../../../base/text/index.js';
 import { type JetStreamSubjects, loadConfig, servesJetStream } from '../../../protocol/config/index.js';
 import { effectiveConfigOf } from '../../local-cluster/index.js';
-import { type Application, parseName } from '../../security/index.js';
+import { parseName } from '../../security/index.js';
 import { type Arguments, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
+import type { FirstBucket } from './first-buckets.js';
 
 export const defaultPort = 4222;
 const leafPortOffset = 3200;
@@ -20,7 +21,7 @@ type FirstConfig = JetStreamSubjects & {
   readonly subjectPrefix?: string;
   readonly nodes: readonly { readonly id: string }[];
   readonly replication?: number;
-  readonly buckets?: readonly { readonly name: string; readonly id: number }[];
+  readonly buckets?: readonly FirstBucket[];
   readonly [setting: string]: unknown;
 };
 
@@ -54,14 +55,9 @@ export function firstConfig(
   context: Context,
   args: Arguments,
   known: FirstConfig | undefined,
-  applications: readonly Application[] = [],
-): FirstConfig {
+): FirstConfig & Required<Pick<FirstConfig, 'buckets'>> {
   const base = known ?? { cluster: 'main', ...membersOf(defaultNodes) };
-  const buckets = [...(base.buckets ?? [{ name: 'default', id: 1 }])];
-  for (const { bucket } of applications.flatMap(({ grants }) => grants)) {
-    if (buckets.some(({ name }) => name === bucket)) continue;
-    buckets.push({ name: bucket, id: highest(buckets.map(({ id }) => id)) + 1 });
-  }
+  const buckets = base.buckets ?? [{ name: 'default', id: 1 }];
   const { cluster } = context.args;
   const nodes = texts(args, 'nodes');
   const domain = optionalText(args, 'jetstreamDomain');

@@ -4,11 +4,12 @@
 import { systemRandom } from '../../../base/index.js';
 import { parseDuration } from '../../../base/text/index.js';
 import type { Held, HoldOptions, LockParts } from '../../../client/locks/index.js';
-import { areLocksHeld, locksHeldWords } from '../../../protocol/wire/index.js';
+import { locksHeldWords } from '../../../protocol/wire/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { type Arguments, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
+import { bucketFacts } from './bucket-facts.js';
 import { Job } from './job.js';
 
 const defaultTtl = '10s';
@@ -35,12 +36,11 @@ export function holdOptions(context: Context, args: Arguments): HoldOptions {
   };
 }
 
-export async function lockParts(context: Context): Promise<LockParts> {
-  const client = await context.connect();
+export async function lockParts(context: Context, name: string): Promise<LockParts> {
+  const client = await context.connectKeys();
   // After a forced recovery no lock is granted for up to a day. Warn, so that the command does not hang silently.
-  const known = await client.map(context.timeoutMs).catch(() => undefined);
-  if (known !== undefined && areLocksHeld(known.map, context.clock.wallMs()))
-    context.io.err.write(`kvctl: ${locksHeldWords}\n`);
+  const known = await bucketFacts(context, context.args.bucket, Buffer.from(name)).catch(() => undefined);
+  if (known?.areLocksHeld === true) context.io.err.write(`kvctl: ${locksHeldWords}\n`);
   return {
     clock: context.clock,
     random: systemRandom,

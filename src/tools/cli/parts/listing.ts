@@ -79,7 +79,7 @@ export async function list(context: Context, args: Arguments, { keysOnly, output
     // Request one extra item to find out whether more follow.
     ...(limitText === undefined ? {} : { limit: limit + 1 }),
   };
-  const client = await context.connect();
+  const client = await context.connectKeys();
   const items = releasedOnExit(context, options, client.scan(context.args.bucket, options));
   const { count, unsettled, last, failure } = await printItems(
     context,

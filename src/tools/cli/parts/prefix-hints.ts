@@ -4,9 +4,9 @@
  */
 import { isRingraftError } from '../../../base/index.js';
 import { shellWord } from '../../../base/text/index.js';
-import { liveBucket } from '../../../protocol/wire/index.js';
 import type { Arguments } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
+import { bucketFacts } from './bucket-facts.js';
 import { prefixArgument } from './prefix.js';
 
 /** Returns the text before the first Redis or NATS wildcard, or undefined if the argument has none. */
@@ -35,13 +35,12 @@ export function warnOfPattern(context: Context, args: Arguments): void {
 }
 
 /**
- * Whether a bucket has this name. A failure to fetch the map counts as no, so that it does not fail a listing that has
+ * Whether a bucket has this name. A failure to find out counts as no, so that it does not fail a listing that has
  * succeeded.
  */
 async function isBucket(context: Context, name: string): Promise<boolean> {
   try {
-    const { map } = await (await context.connect()).map();
-    return liveBucket(map.buckets, name) !== undefined;
+    return (await bucketFacts(context, name)).bucket !== undefined;
   } catch (error) {
     if (!isRingraftError(error)) throw error;
     return false;

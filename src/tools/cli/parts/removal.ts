@@ -1,7 +1,7 @@
 /** `kvctl del --prefix`: deletes all keys with a prefix. */
 import { afterEffect } from '../../../base/index.js';
 import { counted } from '../../../base/text/index.js';
-import type { RingraftClient, Settled, WriteOptions } from '../../../client/direct/index.js';
+import type { KeyClient, Settled, WriteOptions } from '../../../client/direct/index.js';
 import { exitCodeOf, exitCodes, inOneLine, json, startProgress, write } from '../../terminal/index.js';
 import { confirmed } from '../frame/confirm.js';
 import type { Context } from '../frame/context.js';
@@ -21,7 +21,7 @@ function worstOf(settled: readonly Settled<unknown>[]): Error | undefined {
 /** Deletes the keys in batches, and calls `onRemoved` with the number deleted by each. Stops early at Ctrl-C. */
 async function removeAll(
   context: Context,
-  client: RingraftClient,
+  client: KeyClient,
   prefix: Buffer,
   options: WriteOptions,
   onRemoved: (keys: number) => void,
@@ -53,7 +53,7 @@ export async function removeBelow(
   const { io, timeoutMs, stallTimeoutMs } = context;
   const { bucket, output } = context.args;
   const prefix = context.key(name);
-  const client = await context.connect();
+  const client = await context.connectKeys();
   const found = await client.count(bucket, { prefix, timeoutMs, stallTimeoutMs });
   const { key, keyB64 }: { key?: string; keyB64?: string } = keyFields(prefix);
   const told = key === undefined ? { prefixB64: keyB64 } : { prefix: key };

@@ -92,6 +92,40 @@ test('every user has its own seed, a configuration that loads, and its public ke
   t.notRegex(read('app-shop.config.json'), /carts/, 'no other buckets');
 });
 
+test('the kind of a bucket is chosen with --bucket-kind, or left open with --no-buckets', async (t) => {
+  const { path, read, run, init } = place(t);
+  const app = ['--app', 'shop:orders,likes,carts'];
+  const kinds = (): unknown => JSON.parse(read('cluster.config.json')).buckets.slice(1);
+  for (const [kind, message] of [
+    ['orders', /is not BUCKET=KIND/],
+    ['orders=leaderless', /unknown kind.*siblings/],
+    ['order=ordered', /no --app names the bucket/],
+    ['default=ordered', /has the bucket default already/],
+    ['orders=ordered,orders=set', /named twice/],
+  ] as const) {
+    const { code, err } = await run(...app, '--bucket-kind', kind);
+    t.is(code, 2);
+    t.regex(err, message);
+  }
+  const { err } = await run(...app, '--bucket-kind', 'orders=ordered', '--bucket-kind', 'likes=counter');
+  t.regex(err, /as sharded buckets: carts\. /);
+  t.deepEqual(kinds(), [
+    { name: 'orders', id: 2, ordered: true },
+    { name: 'likes', id: 3, mode: 'leaderless', merge: 'counter' },
+    { name: 'carts', id: 4 },
+  ]);
+  t.is((await run('--add-app', 'web:pages', '--bucket-kind', 'pages=ordered')).code, 2);
+  const { users } = await init(...app, '--force', '--no-buckets', '--bucket-kind', 'carts=sharded');
+  t.deepEqual(kinds(), [{ name: 'carts', id: 2 }]);
+  t.true(users.at(-1)?.publish.includes('kv.put.orders'));
+  t.is(loadConfig(path('cluster.config.json')).buckets.length, 2);
+});
+
+test('init says when an application cannot use all its buckets in one transaction', async (t) => {
+  const { err } = await place(t).run('--app', `wide:${[...'abcdefghijk']}`, '--app', 'narrow:a,b');
+  t.deepEqual(err.match(/a transaction of .*?;/g), ['a transaction of app-wide may use 4 buckets of its 11;']);
+});
+
 test('the text report names the grants of an application, not each of its subjects', async (t) => {
   const { config, directory } = place(t);
   const argv = ['init', '-c', config, '--secure', directory, '--app', 'shop:orders,carts.web.>'];

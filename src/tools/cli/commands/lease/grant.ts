@@ -18,7 +18,7 @@ export const grant: Command = {
       ),
   async run(context, args) {
     const name = context.key(text(args, 'name'));
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const { bucket } = context.args;
     const { revision } = await client.grant(bucket, name, parseDuration(text(args, 'ttl')), {
       timeoutMs: context.timeoutMs,

@@ -9,7 +9,7 @@ export const renew: Command = {
   builder: (parser) => parser.positional('name', { type: 'string', describe: 'Lease name' }),
   async run(context, args) {
     const name = context.key(text(args, 'name'));
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const { revision } = await client.renew(context.args.bucket, name, { timeoutMs: context.timeoutMs });
     const isJson = context.args.output === 'json';
     await write(context.io.out, isJson ? json({ ...keyFields(name), revision }) : `revision ${revision}\n`);

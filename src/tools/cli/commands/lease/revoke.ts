@@ -9,7 +9,7 @@ export const revoke: Command = {
   builder: (parser) => parser.positional('name', { type: 'string', describe: 'Lease name' }),
   async run(context, args) {
     const name = context.key(text(args, 'name'));
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const { found, revision } = await client.revoke(context.args.bucket, name, { timeoutMs: context.timeoutMs });
     if (context.args.output === 'json') await write(context.io.out, json({ ...keyFields(name), found, revision }));
     if (found) return exitCodes.ok;

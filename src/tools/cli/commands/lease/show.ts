@@ -12,7 +12,7 @@ export const show: Command = {
   async run(context, args) {
     const { io, timeoutMs } = context;
     const name = context.key(text(args, 'name'));
-    const client = await context.connect();
+    const client = await context.connectKeys();
     const found = await client.lease(context.args.bucket, name, { timeoutMs });
     if (found === undefined) {
       io.err.write(`kvctl: NOT_FOUND: no such lease: ${inOneLine(text(args, 'name'))}\n`);

@@ -1,0 +1,25 @@
+/** What data commands need to know about a bucket. An administrator reads the cluster map, and an application asks a node. */
+import { emptyBytes, RingraftError } from '../../../base/index.js';
+import { areLocksHeld, liveBucket, type MapBucket } from '../../../protocol/wire/index.js';
+import type { Context } from '../frame/context.js';
+
+export type BucketFacts = {
+  /** Undefined if there is no such bucket. */
+  readonly bucket: MapBucket | undefined;
+  readonly areLocksHeld: boolean;
+};
+
+/** `key` is a key or key prefix that the command uses. An application that is limited to some keys must name one. */
+export async function bucketFacts(context: Context, name: string, key: Buffer = emptyBytes): Promise<BucketFacts> {
+  const application = await context.connectApplication();
+  if (application === undefined) {
+    const { map } = await (await context.connect()).map(context.timeoutMs);
+    return { bucket: liveBucket(map.buckets, name), areLocksHeld: areLocksHeld(map, context.clock.wallMs()) };
+  }
+  const description = await application.describe(name, context.signal, key);
+  if (description === undefined) {
+    const message = 'a node of release 0.2 cannot describe a bucket to an application: use an administrator';
+    throw new RingraftError('CONFIG', message);
+  }
+  return { bucket: description.bucket, areLocksHeld: description.areLocksHeld === true };
+}

@@ -60,7 +60,10 @@ test('a TTL without a unit is refused, and the error names the unit', (t) => {
   return refuses(t, { append, incr }, [
     [{ ttl: '1h' }, 'unknown option ttl; did you mean ttlMs (milliseconds)?'],
     [{ ttlMs: '1h' }, 'ttlMs is a number of milliseconds, not the text "1h"'],
-    [{ expires: 5 }, 'unknown option expires; known here: ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl'],
+    [
+      { expires: 5 },
+      'unknown option expires; known here: ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl',
+    ],
   ]);
 });
 
@@ -70,7 +73,8 @@ test('only a put takes a lease', async (t) => {
     [{ lease: 5 }, 'lease is text or bytes, not 5'],
     [{ leaseRevision: '1' }, 'leaseRevision is a number, not the text "1"'],
   ]);
-  const known = 'ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl, field, strict, context, writeQuorum';
+  const known =
+    'ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl, field, strict, context, writeQuorum';
   await refuses(t, { append }, [[{ lease: '{a}/b' }, `unknown option lease; known here: ${known}`]]);
 });
 

@@ -53,7 +53,9 @@ export function administer(state: State, call: Call): Outcome {
     const { ifMissing, ...settings } = options;
     if (state.buckets.has(name)) {
       const actual = shown(state.bucket(name));
-      const isSame = Object.entries(settings).every(([setting, value]) => (actual[setting] ?? false) === value);
+      // A leaderless bucket takes no read level, but reports this one.
+      const known: Outcome = { defaultLevel: 'quorum', ...actual };
+      const isSame = Object.entries(settings).every(([setting, value]) => (known[setting] ?? false) === value);
       refuseIf(ifMissing !== true || !isSame, 'CONFLICT');
       return actual;
     }

@@ -154,7 +154,7 @@ class Call<T> {
 const earlyRefusals: readonly string[] = ['BAD_REQUEST', 'TOO_LARGE', 'NOT_FOUND', 'DENIED'];
 
 /** Whether a commit may have been refused before it reached the shard that remembers its request id. */
-const isRefusedEarly = (error: unknown): boolean =>
+export const isRefusedEarly = (error: unknown): boolean =>
   isRingraftError(error) && error.happened === 'no' && earlyRefusals.includes(error.code);
 
 const contended = (): RingraftError =>

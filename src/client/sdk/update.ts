@@ -13,6 +13,7 @@ import {
 import type { GetResult, LookUpResult, PutResult } from '../direct/index.js';
 import type { Changed, Entry } from './entries.js';
 import { type GetOptions, known, millisecondsOf, type PutOptions, type UpdateOptions } from './options.js';
+import { isRefusedEarly } from './transact.js';
 import type { UpdateOnce } from './update-once.js';
 
 /** The bucket's operations on the key that is updated. */
@@ -59,7 +60,7 @@ export async function update<Read, Write, Key>(
       });
     } catch (error) {
       // The attempt may have failed only because an earlier call with this id has already changed the key.
-      const mayBeRepeated = !isWriting || (isRingraftError(error) && error.happened === 'no' && !error.mayRetry);
+      const mayBeRepeated = !isWriting || isRingraftError(error, 'CONFLICT') || isRefusedEarly(error);
       const earlier = mayBeRepeated ? await once?.earlier({ timeout: leftMs(), signal }) : undefined;
       if (earlier !== undefined) return earlier;
       const isRefused = isWriting && isRingraftError(error, 'CONFLICT') && error.happened === 'no';

@@ -1,0 +1,23 @@
+/** Goal: `update` with a request id reports a refusal as the shard gave it. Method: a fake client that records refusals. */
+import test from '#ava';
+import { RingraftError } from '../../../../src/base/index.js';
+import type { TransactionRequest } from '../../../../src/client/direct/index.js';
+import { errorOfOutcome } from '../../../../src/client/direct/transactions/request.js';
+import { Bucket } from '../../../../src/client/sdk/bucket.js';
+import { text } from '../../../../src/client/sdk/index.js';
+import { codeNumber } from '../../../../src/protocol/wire/index.js';
+import { hangGuardMs } from '../../../support/hang-guard.js';
+
+test('the refusal of a full bucket names the key', async (t) => {
+  const full = { code: codeNumber('BUCKET_FULL'), place: 0, found: false, revision: 0, expiresAtMs: 0 };
+  const keys = {
+    lookUp: async () => ({}),
+    transact: async (_bucket: string, request: TransactionRequest) => {
+      throw errorOfOutcome(request.do?.[0], { ...full, value: Buffer.alloc(0) });
+    },
+  };
+  const parts = { keys, timeoutMs: hangGuardMs, valueCodec: text, keyCodec: text };
+  const bucket = new Bucket<string>('carts', parts as never);
+  const updated = bucket.update('anna', String, { initial: '', requestId: 'id' });
+  await t.throwsAsync(updated, { instanceOf: RingraftError, code: 'BUCKET_FULL', message: /put of anna/ });
+});

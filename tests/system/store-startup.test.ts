@@ -96,6 +96,11 @@ t.test('instances that start at once all get their buckets, and a difference is 
   }
   const more = [{ name: 'visits', on: '$.visits' }];
   await t.rejects(application.ensureBucket('users', { indexes: more }), { code: 'DENIED', message: /no index visits/ });
+  await t.rejects(administrator.ensureBucket('drafts', { indexes: [...more, { name: 'no name', on: '$.a' }] }), {
+    code: 'BAD_REQUEST',
+    happened: 'unknown',
+    message: /^created bucket drafts, index visits; then: an index is named/,
+  });
   await t.rejects(limited.ensureBucket('sessions'), { code: 'DENIED', message: /the right to read all of it/ });
   await t.rejects(administrator.admin.createBucket('sessions', settings), { code: 'CONFLICT' });
   t.match(await cluster.output('bucket', 'create', 'sessions', '--ttl', '1h', '--if-missing'), /exists already/);
@@ -194,6 +199,10 @@ for (const [role, store] of Object.entries(stores)) {
     t.match(await users.findOne({ email: `${role}@new` }), { key: role, value: { visits: 1 } });
     t.equal(await users.findOne({ email: `${role}@old` }), undefined);
     t.equal(await expiryOf(users, role), expiry);
+    const claim = (email: string) =>
+      users.update(`${role}-2`, (user) => user, { requestId: 'claim', initial: { email, visits: 0 } });
+    await t.rejects(claim(`${role}@new`), { code: 'NOT_UNIQUE', fields: { index: 'email' } });
+    await t.rejects(claim(`${role}@free`), { code: 'NOT_UNIQUE' }, 'the refusal has used up the id');
 
     const queue = store.bucket('queue', { codec: text });
     await queue.put(role, '', { ttl: '1h' });

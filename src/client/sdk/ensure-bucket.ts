@@ -3,6 +3,8 @@
  * An application may not, so it checks that the bucket is as declared, and the same start-up code runs with both logins.
  */
 import {
+  afterEffect,
+  Backoff,
   checkArgument,
   checkedOptions,
   isRingraftError,
@@ -10,10 +12,13 @@ import {
   type OptionsOf,
   optionKind,
   optionKinds,
+  pause,
   RingraftError,
+  systemClock,
 } from '../../base/index.js';
-import { checkSameSettings, shownBucket } from '../admin/index.js';
+import { checkSameSettings, createBucketIfMissing, type RequestedBucketSettings, shownBucket } from '../admin/index.js';
 import type { Watcher } from '../api/index.js';
+import type { RingraftClient } from '../direct/index.js';
 import {
   acceptedSettings,
   type BucketInfo,
@@ -21,7 +26,7 @@ import {
   type IndexInfo,
   infoOf,
   requested,
-  type StoreAdministration,
+  StoreAdministration,
 } from './administration.js';
 
 const { text, flag } = optionKinds;
@@ -40,25 +45,30 @@ export const knownDeclarations = {
 
 export type EnsureParts = {
   /** Undefined for an application's login. */
-  readonly admin: StoreAdministration | undefined;
+  readonly client: RingraftClient | undefined;
   readonly watcher: Pick<Watcher, 'describe'>;
+  readonly timeoutMs: number;
 };
 
+type Declared = {
+  readonly name: string;
+  readonly settings: RequestedBucketSettings;
+  readonly indexes: readonly IndexInfo[];
+};
+
+const backoff = new Backoff(100, 400);
+/** A node learns of a change shortly after the administrator, so a difference counts only if it lasts this many looks. */
+const maxLooks = 4;
+
 export async function ensureBucket(
-  { admin, watcher }: EnsureParts,
+  parts: EnsureParts,
   name: string,
   options: EnsureBucketOptions,
 ): Promise<BucketInfo> {
   checkArgument('the name of a bucket', name, text);
-  const { indexes: given = [], ...settings } = checkedOptions(options, knownDeclarations.bucket);
-  const indexes = given.map(checkedIndex);
-  if (admin !== undefined) return create(admin, name, settings, indexes);
-  const bucket = await describe(watcher, name);
-  checkSameSettings(bucket, requested(name, settings));
-  const info = infoOf(shownBucket(bucket));
-  const [missing] = missingIndexes(info, indexes);
-  if (missing === undefined) return info;
-  throw needsAdministrator(`bucket ${name} has no ${missing.unique ? 'unique ' : ''}index ${missing.name}`, name);
+  const { indexes = [], ...settings } = checkedOptions(options, knownDeclarations.bucket);
+  const declared = { name, settings: requested(name, settings), indexes: indexes.map(checkedIndex) };
+  return parts.client === undefined ? check(parts, declared) : create(parts.client, parts.timeoutMs, declared);
 }
 
 function checkedIndex(index: IndexInfo): IndexInfo {
@@ -68,16 +78,58 @@ function checkedIndex(index: IndexInfo): IndexInfo {
   return checked;
 }
 
-async function create(
-  admin: StoreAdministration,
-  name: string,
-  settings: BucketSettings,
-  wanted: readonly IndexInfo[],
-) {
-  const info = await admin.createBucket(name, { ...settings, ifMissing: true });
-  const missing = missingIndexes(info, wanted);
-  for (const { name: index, on, unique } of missing) await admin.createIndex(name, index, on, { unique });
-  return missing.length === 0 ? info : admin.createBucket(name, { ...settings, ifMissing: true });
+async function create(client: RingraftClient, timeoutMs: number, { name, settings, indexes }: Declared) {
+  const ensure = () => createBucketIfMissing(client, name, settings, timeoutMs);
+  const { bucket, isCreated } = await ensure();
+  const info = infoOf(shownBucket(bucket));
+  const missing = missingIndexes(info, indexes);
+  if (missing.length === 0) return info;
+  const admin = new StoreAdministration(client, timeoutMs);
+  const created = isCreated ? [`bucket ${name}`] : [];
+  try {
+    for (const { name: index, on, unique } of missing) {
+      await admin.createIndex(name, index, on, { unique });
+      created.push(`index ${index}`);
+    }
+    return infoOf(shownBucket((await ensure()).bucket));
+  } catch (error) {
+    throw created.length === 0 ? error : afterEffect(error, `created ${created.join(', ')}`);
+  }
+}
+
+/** Like the other calls of a store, it retries until the timeout while no node can respond. */
+async function check({ watcher, timeoutMs }: EnsureParts, declared: Declared): Promise<BucketInfo> {
+  const deadlineMs = systemClock.nowMs() + timeoutMs;
+  const late = new AbortController();
+  const timer = systemClock.after(timeoutMs, () => {
+    late.abort(new RingraftError('TIMEOUT', `no node has described bucket ${declared.name}`));
+  });
+  try {
+    for (let retries = 0, looks = 0; ; retries++) {
+      let isDescribed = false;
+      try {
+        const bucket = await describe(watcher, declared.name, late.signal);
+        isDescribed = true;
+        return compared(bucket, declared);
+      } catch (error) {
+        const mayPass = isDescribed ? ++looks < maxLooks : isRingraftError(error) && error.mayRetry;
+        if (!mayPass || systemClock.nowMs() + backoff.delayMs(retries) >= deadlineMs) throw error;
+      }
+      await pause(systemClock, backoff.delayMs(retries));
+    }
+  } finally {
+    timer.cancel();
+  }
+}
+
+/** Throws unless the bucket is as declared. */
+function compared(bucket: Awaited<ReturnType<typeof describe>>, { name, settings, indexes }: Declared): BucketInfo {
+  if (bucket === undefined) throw needsAdministrator(`there is no bucket ${name}`, name);
+  checkSameSettings(bucket, settings);
+  const info = infoOf(shownBucket(bucket));
+  const [missing] = missingIndexes(info, indexes);
+  if (missing === undefined) return info;
+  throw needsAdministrator(`bucket ${name} has no ${missing.unique ? 'unique ' : ''}index ${missing.name}`, name);
 }
 
 /** Includes an index that is not unique yet, if it should be. Throws CONFLICT for one that indexes something else. */
@@ -94,8 +146,8 @@ function missingIndexes(
   });
 }
 
-async function describe(watcher: EnsureParts['watcher'], name: string) {
-  const description = await watcher.describe(name, new AbortController().signal).catch((error: unknown) => {
+async function describe(watcher: EnsureParts['watcher'], name: string, signal: AbortSignal) {
+  const description = await watcher.describe(name, signal).catch((error: unknown) => {
     if (!isRingraftError(error, 'DENIED')) throw error;
     const message = `${error.message}; checking a bucket needs the right to read all of it`;
     throw new RingraftError('DENIED', message, { fields: error.fields, cause: error });
@@ -103,7 +155,6 @@ async function describe(watcher: EnsureParts['watcher'], name: string) {
   if (description === undefined) {
     throw new RingraftError('CONFIG', 'a node of release 0.2 cannot describe a bucket to an application');
   }
-  if (description.bucket === undefined) throw needsAdministrator(`there is no bucket ${name}`, name);
   return description.bucket;
 }
 

@@ -98,8 +98,7 @@ export class Store {
    * is ever changed or removed: a setting or index that differs is a CONFLICT.
    */
   ensureBucket(name: string, options: EnsureBucketOptions = {}): Promise<BucketInfo> {
-    const { client, watcher } = this.parts;
-    return ensureBucket({ admin: client && this.admin, watcher }, name, options);
+    return ensureBucket(this.parts, name, options);
   }
 
   /**

@@ -1,0 +1,40 @@
+/**
+ * Goal: an application's `ensureBucket` is as patient as the store's other calls.
+ * Method: a fake watcher describes the bucket, with the responses that the test lists.
+ */
+import test from '#ava';
+import { bucketId, RingraftError } from '../../../../src/base/index.js';
+import { type EnsureParts, ensureBucket } from '../../../../src/client/sdk/ensure-bucket.js';
+import { type SourceDescription, wholeBucket } from '../../../../src/protocol/wire/index.js';
+import { hangGuardMs } from '../../../support/hang-guard.js';
+
+const missing: SourceDescription = { nowMs: 0 };
+const present: SourceDescription = { nowMs: 0, bucket: wholeBucket({ id: bucketId(1), name: 'users' }) };
+
+/** The last response repeats. */
+function partsWith(...responses: readonly (SourceDescription | RingraftError)[]): EnsureParts {
+  let calls = 0;
+  const describe = async (): Promise<SourceDescription | undefined> => {
+    const response = responses[Math.min(calls++, responses.length - 1)];
+    if (response instanceof RingraftError) throw response;
+    return response;
+  };
+  return { client: undefined, watcher: { describe }, timeoutMs: hangGuardMs };
+}
+
+test('it asks again while no node can describe the bucket', async (t) => {
+  const parts = partsWith(new RingraftError('UNREACHABLE', 'nobody'), new RingraftError('TIMEOUT', 'late'), present);
+  t.like(await ensureBucket(parts, 'users', {}), { name: 'users' });
+});
+
+test('a node that has not heard of a new bucket yet does not fail it', async (t) => {
+  t.like(await ensureBucket(partsWith(missing, present), 'users', {}), { name: 'users' });
+  await t.throwsAsync(ensureBucket(partsWith(missing), 'users', {}), { code: 'DENIED', message: /no bucket users/ });
+});
+
+test("it ends at the store's timeout", async (t) => {
+  const describe = (_bucket: string, signal: AbortSignal): Promise<never> =>
+    new Promise((_resolve, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
+  const parts = { client: undefined, watcher: { describe }, timeoutMs: 10 };
+  await t.throwsAsync(ensureBucket(parts, 'users', {}), { code: 'TIMEOUT' });
+});

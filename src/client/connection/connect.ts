@@ -82,7 +82,6 @@ export type ReadingOptions = {
 export type Changes = Pick<ChangeReader, 'next' | 'confirm' | 'since' | 'close'>;
 
 export type ChangesConnection = {
-  readonly keys: KeyClient;
   read(watched: Watched, since: string | undefined): Changes;
   readForSite: (...args: Parameters<Watcher['readForSite']>) => Pick<SiteReader, 'next' | 'close'>;
   describe: Watcher['describe'];
@@ -96,7 +95,7 @@ export type ChangesRequest = Omit<ConnectRequest, 'cluster'> & { readonly cluste
 export async function connectForChanges(
   request: ChangesRequest,
   onFailing?: ReadingOptions['onFailing'],
-): Promise<ChangesConnection> {
+): Promise<ChangesConnection & { readonly keys: KeyClient }> {
   const { cluster, timeoutMs } = request;
   const bus = await connectNats(natsOptions(request), ['client']);
   try {

@@ -45,7 +45,7 @@ export type GlobalArguments = {
 };
 
 /** A connection that uses only the public subjects. */
-export type ApplicationConnection = Pick<ChangesConnection, 'keys' | 'describe' | 'close'>;
+export type ApplicationConnection = Pick<ChangesConnection, 'describe' | 'close'> & { readonly keys: KeyClient };
 
 export type Dependencies = {
   /** The version of kvctl. */

@@ -59,8 +59,9 @@ function exporterOf({ url, protocol }: ExportSettings, logger: Logger): SpanExpo
       exporter.export(spans, ({ code, error }) => {
         const isFailure = code !== ExportResultCode.SUCCESS;
         if (isFailure && !hasFailed) {
-          // The error of a name whose addresses all fail has only a code.
-          const reason = error?.message || (error as NodeJS.ErrnoException | undefined)?.code;
+          // The error of a name whose addresses all fail has only a code. That of a malformed header quotes it.
+          const errorCode = (error as NodeJS.ErrnoException | undefined)?.code;
+          const reason = errorCode === 'ERR_INVALID_HTTP_TOKEN' ? 'a header is malformed' : error?.message || errorCode;
           logger.warn({ to: origin + pathname, error: reason }, 'could not export trace spans: they are dropped');
         }
         hasFailed = isFailure;

@@ -14,6 +14,8 @@ const protocols = ['http/json', 'http/protobuf'] as const;
 const defaultEndpoint = 'http://localhost:4318';
 /** A stopping node waits no longer for an unreachable collector, whatever the exporter's timeout is. */
 const maxFlushMs = 3000;
+const headerEntry = /^\s*[\w!#$%&'*+.^`|~-]+\s*=/;
+const strayPercent = /%(?![\da-f]{2})/i;
 
 export type Tracing = Tracer & {
   /** Sends the buffered spans. Never rejects. */
@@ -54,6 +56,14 @@ class Variables {
     return fallback;
   }
 
+  /** The SDK drops a malformed header in silence. The warning does not quote it, because headers hold secrets. */
+  checkHeaders(name: string): void {
+    for (const [at, entry] of (this.text(name)?.split(',') ?? []).entries()) {
+      if (entry.trim() === '' || (headerEntry.test(entry) && !strayPercent.test(entry))) continue;
+      this.logger.warn({}, `${name}: entry ${at + 1} is not name=value with percent encoding`);
+    }
+  }
+
   private ignore(name: string, text: string, wanted: string): void {
     this.logger.warn({}, `${name}=${text} is not supported, and is ignored: use ${wanted}`);
   }
@@ -73,8 +83,10 @@ export function traceSettingsOf(env: Environment, logger: Logger): ExportSetting
     logger.warn({}, `${name} is not an http:// or https:// URL: no spans are exported`);
     return undefined;
   }
+  for (const signal of ['', 'TRACES_']) variables.checkHeaders(`OTEL_EXPORTER_OTLP_${signal}HEADERS`);
   return {
-    url,
+    // Node.js would refuse a password with a `%` that encodes nothing.
+    url: url.replace(/^\w+:\/\/[^/]*@/, (login) => login.split(strayPercent).join('%25')),
     protocol: variables.words(variables.exporterName('PROTOCOL'), protocols)[0] ?? protocols[0],
     batches: {
       scheduledDelayMillis: variables.count('OTEL_BSP_SCHEDULE_DELAY', 2000),

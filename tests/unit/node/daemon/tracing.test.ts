@@ -153,6 +153,19 @@ test.serial('a collector that refuses or times out is reported once, without its
   }
 });
 
+test.serial('a malformed header is reported without its text', async (t) => {
+  for (const header of ['Authorization: Basic secret==', 'api-key=100%secret', 'secret']) {
+    const { warnings } = await exported({ OTEL_EXPORTER_OTLP_HEADERS: `x-team=shop,${header},` });
+    t.regex(warnings.join(), /^OTEL_EXPORTER_OTLP_HEADERS: entry 2 is not name=value/);
+    t.notRegex(warnings.join(), /secret|entry [13]/);
+  }
+});
+
+test.serial('a password that is not percent-encoded is sent as it is, as in release 0.2', async (t) => {
+  const { posts } = await exported({ OTEL_EXPORTER_OTLP_ENDPOINT: 'http://me:100%sure%21@PLACE' });
+  t.is(posts[0]?.headers.authorization, `Basic ${btoa('me:100%sure!')}`);
+});
+
 test.serial("a stopping node does not wait for the exporter's timeout", async (t) => {
   const clock: Clock = { ...systemClock, after: (_, action) => systemClock.after(1, action) };
   const { warnings } = await exported({ OTEL_EXPORTER_OTLP_TIMEOUT: '500' }, 0, clock);

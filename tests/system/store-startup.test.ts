@@ -49,6 +49,7 @@ async function listOf<T>(items: AsyncIterable<T>): Promise<T[]> {
 t.test('no error of connect shows a secret', async (t) => {
   const { nkeySeed, tls } = secretsOf('admin');
   const place = `127.0.0.1:${cluster.port}`;
+  const credentials = '-----BEGIN NATS USER JWT-----\nhunter2';
   const attempts: readonly (readonly [RegExp, () => Promise<unknown>])[] = [
     [/refused the log-in/, () => connect(`tls://anna:hunter2@${place}`, { tls })],
     [/refused the log-in/, () => connect(`tls://anna:hunter2,hunter2@${place}, tls://hunter2@${place}`, { tls })],
@@ -59,6 +60,12 @@ t.test('no error of connect shows a secret', async (t) => {
     [/give them as tls.key/, () => connect(url, { tls: { keyFile: '-----BEGIN PRIVATE KEY-----\nhunter2' } })],
     [/a path goes into credentialsFile/, () => connect(url, { credentials: 'hunter2' })],
     [/nkeySeed and nkeySeedFile exclude/, () => connect(url, { nkeySeed, nkeySeedFile: 'seed' })],
+    [/credentialsFile and nkeySeed exclude/, () => connect(url, { nkeySeed, credentialsFile: 'user.creds', tls })],
+    [/credentials and nkeySeedFile exclude/, () => connect(url, { credentials, nkeySeedFile: 'seed', tls })],
+    [/URL 2 has a scheme other than/, () => connect([url, `ssl://hunter2@${place}`], { tls })],
+    [/URL has a scheme other than/, () => connect(`nats+tls://anna:hunter2@${place}`, { tls })],
+    [/WebSocket addresses/, () => connect(`wss://hunter2@${place}`)],
+    [/cannot read .*absent/, () => connect({ config: cluster.configOf('admin'), credentialsFile: 'absent.creds' })],
     [/cannot log in/, () => connect(url, { nkeySeed: `${nkeySeed}AAAA`, tls })],
     [/give the option inboxPrefix/, () => connect(url, { nkeySeed, tls })],
   ];

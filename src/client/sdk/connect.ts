@@ -123,9 +123,9 @@ async function targetOf(options: StoreOptions): Promise<Target> {
   // An option that is undefined must not hide what the configuration says.
   const login = Object.fromEntries(Object.entries(given).filter(([, value]) => value != null));
   const config = configPath === undefined ? undefined : await readConfig(configPath);
-  // A secret that is given as a value replaces the configuration's login files.
-  const hasSecret = given.credentials !== undefined || given.nkeySeed !== undefined;
-  const files = hasSecret ? { credentialsFile: undefined, nkeySeedFile: undefined } : {};
+  // A key in the options replaces the configuration's, which could otherwise log in as another user.
+  const hasKey = ['credentials', 'credentialsFile', 'nkeySeed', 'nkeySeedFile'].some((name) => name in login);
+  const files = hasKey ? { credentialsFile: undefined, nkeySeedFile: undefined } : {};
   const urls = servers ?? config?.nats.servers ?? process.env.NATS_URL;
   const list = (typeof urls === 'string' ? splitUrls(urls) : (urls ?? [])).map((one) => one.trim());
   const named = list.filter((one) => one !== '');

@@ -2,6 +2,8 @@
 import { RingraftError } from '../../base/index.js';
 
 const scheme = /^\s*[a-z]+:\/\//i;
+/** Such a scheme may promise encryption, but would be dialled as plain TCP. `connectNats` refuses WebSockets by name. */
+const otherScheme = /^\s*(?!(?:nats|tls|wss?):)[a-z][a-z\d+.-]*:\/\//i;
 const hostAndPort = /^(?:\[[^\]]*\]|[^\s:/?#@]+)(?::\d+)?\/?$/;
 
 const placeIn = (url: string): string =>
@@ -26,7 +28,7 @@ export function splitUrls(list: string): string[] {
   return urls;
 }
 
-/** Throws BAD_REQUEST for a URL with more than a login, a host and a port, which would otherwise be ignored. */
+/** Throws BAD_REQUEST for an unknown scheme, or more than a login, a host and a port, which would otherwise be ignored. */
 export function serversOfUrls(given: string | URL | readonly unknown[]): string[] {
   const urls = typeof given === 'string' ? splitUrls(given) : [given].flat();
   return urls.map((url, at) => {
@@ -35,6 +37,8 @@ export function serversOfUrls(given: string | URL | readonly unknown[]): string[
       throw new RingraftError('BAD_REQUEST', `${which} is text or a URL, not ${typeof url}`);
     }
     const text = String(url);
+    if (otherScheme.test(text))
+      throw new RingraftError('BAD_REQUEST', `${which} has a scheme other than nats:// and tls://`);
     if (text.trim() === '' || hostAndPort.test(placeIn(text))) return text;
     const form = 'nats://[user:password@]host[:port], without a path or query';
     throw new RingraftError(

@@ -42,5 +42,12 @@ export function wrongSecret(options: Readonly<Record<string, unknown>>, where = 
       return wrong(`${option} is not ${is}; a path goes into ${option}File`);
     }
   }
-  return undefined;
+  // Only one key can sign the login. Two files are accepted, as in release 0.2, where the seed wins.
+  const [credentials, seed] = ['credentials', 'nkeySeed'].map((name) =>
+    [name, `${name}File`].find((option) => options[option] !== undefined),
+  );
+  if (!credentials || !seed || (options.credentials ?? options.nkeySeed) === undefined) return undefined;
+  return new RingraftError('BAD_REQUEST', `${credentials} and ${seed} exclude each other`, {
+    fields: { option: seed },
+  });
 }

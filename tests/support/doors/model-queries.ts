@@ -28,6 +28,9 @@ export function scan(bucket: Bucket, { op, options }: Call): Outcome {
   const { prefix = '', filter = '>', gte = '', lt = '\xff', afterKey, reverse = false, limit } = options;
   const { snapshot = false, consistency, available } = options;
   refuseIf(snapshot && (isLeaderless(bucket) || consistency === 'one' || available === true));
+  // Two bounds may exclude every key. A client then asks no node, and no node refuses the level.
+  const bounds = [options.prefix, options.filter, options.gte, options.lt, afterKey].filter((one) => one !== undefined);
+  skipIf(isLeaderless(bucket) && consistency === 'linearizable' && bounds.length > 1);
   const level = snapshot ? 'linearizable' : levelOf(bucket, options);
   const isAfter = (key: string): boolean => afterKey === undefined || (reverse ? key < afterKey : key > afterKey);
   skipIf(isLeaderless(bucket) && bucket.settings.merge !== 'newest');

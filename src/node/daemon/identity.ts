@@ -6,7 +6,7 @@
 import { mkdir, open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { firstFeatureLevel, newestFeatureLevel, RingraftError, syncDirectory } from '../../base/index.js';
+import { firstFeatureLevel, newestFeatureLevel, RingraftError, syncDirectory, syncHandle } from '../../base/index.js';
 import { isDiskFullError } from '../../storage/engine/index.js';
 
 const fileName = 'identity.json';
@@ -103,7 +103,7 @@ async function writeIdentity(directory: string, identity: Identity, formatVersio
   const file = await open(temporary, 'w');
   try {
     await file.writeFile(JSON.stringify({ formatVersion, ...identity }));
-    await file.sync();
+    await syncHandle(file);
   } finally {
     await file.close();
   }

@@ -2,7 +2,7 @@
 import { constants, readSync, write, writeSync, writev, writevSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { syncDirectory } from '../../base/index.js';
+import { syncDirectory, syncHandle } from '../../base/index.js';
 import type { Disk, DiskFile } from './disk.js';
 import { ReadPlacement } from './read-placement.js';
 import { WritePlacement } from './write-placement.js';
@@ -103,7 +103,7 @@ class NodeDiskFile implements DiskFile {
 
   async truncate(sizeBytes: number): Promise<void> {
     await this.handle.truncate(sizeBytes);
-    await this.handle.sync();
+    await syncHandle(this.handle);
   }
 
   close(): Promise<void> {
@@ -121,7 +121,7 @@ async function fillWithZeros(path: string, sizeBytes: number): Promise<void> {
       // The write that fills the disk may be short without failing. The next one fails.
       at += (await file.write(zeros, 0, Math.min(zeros.length, sizeBytes - at), at)).bytesWritten;
     }
-    await file.sync();
+    await syncHandle(file);
   } finally {
     await file.close();
   }

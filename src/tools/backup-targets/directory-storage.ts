@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import type { Dirent } from 'node:fs';
 import { mkdir, open, readdir, readFile, rename, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { isMissing, messageOf, RingraftError, syncDirectory } from '../../base/index.js';
+import { isMissing, messageOf, RingraftError, syncDirectory, syncHandle } from '../../base/index.js';
 import { assertName, isName, type Sizes, type Storage } from './storage.js';
 
 const unfinished = '.part';
@@ -67,7 +67,7 @@ export class DirectoryStorage implements Storage {
       const file = await open(part, 'w', 0o600);
       try {
         await file.writeFile(bytes);
-        await file.sync();
+        await syncHandle(file);
       } finally {
         await file.close();
       }

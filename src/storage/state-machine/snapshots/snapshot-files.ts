@@ -1,7 +1,7 @@
 /** Staging files for received snapshots, kept apart from all data in use. */
 import { mkdir, open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type ShardId, syncDirectory } from '../../../base/index.js';
+import { type ShardId, syncDirectory, syncHandle } from '../../../base/index.js';
 
 export type StagedSnapshot = { readonly path: string };
 
@@ -39,7 +39,7 @@ export function nodeSnapshotFiles(directory: string): SnapshotFiles {
           await handle.appendFile(bytes);
         },
         finish: async () => {
-          await handle.sync();
+          await syncHandle(handle);
           await handle.close();
           await syncDirectory(directory);
           return { path };

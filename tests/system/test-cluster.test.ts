@@ -8,7 +8,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/index.js';
-import { json, type Store } from '../../src/client/sdk/index.js';
+import { connect, json, type Store } from '../../src/client/sdk/index.js';
 import { statOf } from '../../src/tools/local-cluster/index.js';
 import { startTestCluster, type TestClusterOptions } from '../../src/tools/testing/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
@@ -44,6 +44,9 @@ const cluster = await startTestCluster({
 t.teardown(() => cluster.stop());
 const admin = await cluster.connect({ timeout: hangGuardMs });
 const shop = await cluster.connect({ application: 'shop', timeout: hangGuardMs });
+/** `cluster` does not know this client, and cannot tell it of a reset. */
+const own = await connect({ ...cluster.login(), timeout: hangGuardMs });
+t.teardown(() => own.close());
 const usersOf = (store: Store) => store.bucket('users', { codec: json<{ email: string; age: number }>() });
 const anna = { email: 'anna@example.org', age: 30 };
 
@@ -63,19 +66,19 @@ t.test('after a reset, connected clients find the buckets of the options, empty'
   await admin.admin.createBucket('extra');
   await admin.admin.dropIndex('users', 'age');
   await admin.admin.changeBucket('log', { ttl: '2h' });
-  for (const store of [admin, shop]) {
+  for (const store of [own, shop]) {
     const [users, log, carts] = [usersOf(store), store.bucket('log'), store.bucket('carts')];
     await users.put('anna', anna, { requestId: 'first' });
     await log.put('a', 'x');
     await carts.put('a', 'x');
-    const held = await log.lock('job', { ttl: '1h' });
+    const held = await log.lock('job', { ttl: '6s' });
     await cluster.reset();
     t.equal(await users.count(), 0);
     t.equal(await users.findCount({ age: 30 }), 0);
     t.equal(await carts.get('a'), undefined);
     t.equal((await log.put('a', 'x')).revision, 1);
-    await until('the old lock is lost', () => !held.isHeld);
     await (await log.lock('job', { wait: 0 })).release();
+    await until('the old lock is lost', () => !held.isHeld);
     await users.put('anna', { ...anna, age: 31 }, { requestId: 'first' });
     t.equal((await users.get('anna'))?.value.age, 31, 'the request id is forgotten');
     await t.rejects(users.put('bert', anna), { code: 'NOT_UNIQUE' });

@@ -94,6 +94,15 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
     throw new RingraftError('BAD_REQUEST', message);
   }
 
+  /**
+   * An administrator's client caches the ids of buckets. If its first write after a reset went to a node that has failed since, the outcome
+   * would be unknown and the write could not move on to the new bucket. So the cache is refreshed here. Other clients have no `admin`.
+   */
+  async function reset(): Promise<void> {
+    await supervisor.call('reset');
+    await Promise.allSettled(clients.map(async (client) => (await client).admin.map()));
+  }
+
   async function stop(): Promise<void> {
     await Promise.allSettled(clients.splice(0).map(async (client) => (await client).close()));
     await supervisor.stop();
@@ -113,7 +122,7 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
       return client;
     },
     login,
-    reset: () => supervisor.call('reset'),
+    reset,
     leaderOf: async (shard) => supervisor.call('leaderOf', choiceOf(shard)),
     killLeader: async (shard) => supervisor.call('killLeader', choiceOf(shard)),
     kill: async (node) => supervisor.call('kill', checkedNode(node)),

@@ -62,15 +62,6 @@ t.test('a program creates, uses and destroys its bucket', async (t) => {
   t.same(await collect((await old.jetstream({ timeout }).views.kv('Shop')).keys()), []);
 });
 
-t.test('the status of a sharded bucket has the number and the size of its values', async (t) => {
-  await cluster.output('bucket', 'create', 'spread');
-  const kv = await kvm.open('spread');
-  for (const key of ['a', 'b', 'c']) await kv.put(key, 'four');
-  await kv.delete('c');
-  await until('the status is complete', async () => (await kv.status()).values === 2);
-  t.has((await manager.streams.info('KV_spread')).state, { messages: 2, bytes: 10, num_subjects: 2 });
-});
-
 t.test('the settings are kept, reported, enforced and updated', async (t) => {
   const labels = { description: 'Who is in', metadata: { owner: 'door' } };
   const settings = {

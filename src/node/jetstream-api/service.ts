@@ -22,7 +22,6 @@ import { Consumers, type ConsumersParts } from './consumers/consumers.js';
 import { maxPullRequestBytes } from './consumers/pull-request.js';
 import { DefaultSubjects } from './default-subjects.js';
 import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isPull, isRead } from './requests.js';
-import { ShardedSizes } from './sharded-sizes.js';
 
 export type JetStreamOptions = {
   readonly domain: string | undefined;
@@ -65,9 +64,8 @@ class JetStreamService implements JetStreamApi {
     const consumers = new Consumers({ ...delivery, bus, client, logger, mayAnswer });
     this.consumers = consumers;
     this.responder = responder;
-    const sizes = new ShardedSizes(client, delivery.clock);
     const handlerFor = (domain: string | undefined) => {
-      const asking = { client, domain, consumers, managesBuckets, sizes, ordered: delivery.watches.ordered };
+      const asking = { client, domain, consumers, managesBuckets, ordered: delivery.watches.ordered };
       const [root, flowRoot] = [jetStreamRoot(domain), flowControlRoot(domain)];
       return (message: BusMessage): void => {
         const { subject } = message;

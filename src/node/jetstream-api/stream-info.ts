@@ -49,6 +49,7 @@ function configOf(bucket: MapBucket, { replication }: ClusterMap, { managesBucke
   };
 }
 
+/** Also stands in for the state of a sharded bucket, whose real values would need a scan whenever a client opens it. */
 const emptyState = {
   messages: 0,
   bytes: 0,
@@ -62,7 +63,7 @@ const emptyState = {
 /** After this many pages of hidden markers, `first_seq` is only a lower bound. */
 const maxPagesForFirst = 4;
 
-async function orderedStateOf({ ordered }: StreamParts, bucket: OrderedBucket): Promise<typeof emptyState> {
+async function stateOf({ ordered }: StreamParts, bucket: OrderedBucket): Promise<typeof emptyState> {
   let state = emptyState;
   let pages = 0;
   for await (const page of outlinePages(ordered, bucket, everyKey, { maxCount: 1 })) {
@@ -79,18 +80,11 @@ async function orderedStateOf({ ordered }: StreamParts, bucket: OrderedBucket): 
   return state;
 }
 
-/** A sharded bucket has no single sequence, and only the newest version of each key counts as a message. */
-async function stateOf(parts: StreamParts, bucket: MapBucket): Promise<typeof emptyState> {
-  if (isOrdered(bucket)) return orderedStateOf(parts, bucket);
-  const { keys, bytes } = await parts.sizes.of(bucket);
-  return { ...emptyState, ...{ messages: keys, bytes: bytes ?? 0, num_subjects: keys } };
-}
-
 /** `isNew`: the bucket was just created, so it is empty. */
 export const infoOf = async (bucket: MapBucket, map: ClusterMap, parts: StreamParts, isNew = false) => ({
   config: configOf(bucket, map, parts),
   created: timeOf(bucket.createdAtMs),
-  state: isNew ? emptyState : await stateOf(parts, bucket),
+  state: isOrdered(bucket) && !isNew ? await stateOf(parts, bucket) : emptyState,
   // JetStream has no such field. It keeps `kvctl move-in` from taking a cluster for the source.
   served_by: 'ringraft',
 });

@@ -4,7 +4,6 @@ import type { RingraftClient } from '../../client/direct/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { OrderedReads } from '../watch/index.js';
 import { type Refusal, unserved } from './errors.js';
-import type { ShardedSizes } from './sharded-sizes.js';
 
 const streamPrefix = 'KV_';
 export const nanosecondsOfMs = 1_000_000;
@@ -51,7 +50,6 @@ export const leaderlessRefusal = (operation: string, { name }: MapBucket): Refus
 export type StreamParts = {
   readonly client: RingraftClient;
   readonly ordered: Pick<OrderedReads, 'read'>;
-  readonly sizes: Pick<ShardedSizes, 'of'>;
   /** Whether requests may create, change and remove buckets. */
   readonly managesBuckets: boolean;
 };

@@ -24,13 +24,23 @@ function itemOf(bucket: Bucket, key: string, { keysOnly, withExpiry }: Options):
 const matches = (filter: string, key: string): boolean =>
   new RegExp(`^${filter.replace(/[.{}]/g, '\\$&').replaceAll('*', '[^.]*').replace('>', '.*')}$`).test(key);
 
+function isEmptyRange({ prefix = '', filter = '>', gte = '', lt = '\xff', afterKey, reverse }: Options): boolean {
+  const prefixes = [prefix, filter.replace(/[*>].*/, '')];
+  const [lows, highs] = [
+    [gte, ...prefixes],
+    [lt, ...prefixes.map((one) => `${one}\xff`)],
+  ];
+  if (afterKey !== undefined && reverse === true) highs.push(afterKey);
+  else if (afterKey !== undefined) lows.push(`${afterKey}\0`);
+  return lows.some((low) => highs.some((high) => low >= high));
+}
+
 export function scan(bucket: Bucket, { op, options }: Call): Outcome {
   const { prefix = '', filter = '>', gte = '', lt = '\xff', afterKey, reverse = false, limit } = options;
   const { snapshot = false, consistency, available } = options;
   refuseIf(snapshot && (isLeaderless(bucket) || consistency === 'one' || available === true));
-  // Two bounds may exclude every key. A client then asks no node, and no node refuses the level.
-  const bounds = [options.prefix, options.filter, options.gte, options.lt, afterKey].filter((one) => one !== undefined);
-  skipIf(isLeaderless(bucket) && consistency === 'linearizable' && bounds.length > 1);
+  // A client asks no node for a range that no key can be in, so no node refuses the level.
+  skipIf(isLeaderless(bucket) && consistency === 'linearizable' && isEmptyRange(options));
   const level = snapshot ? 'linearizable' : levelOf(bucket, options);
   const isAfter = (key: string): boolean => afterKey === undefined || (reverse ? key < afterKey : key > afterKey);
   skipIf(isLeaderless(bucket) && bucket.settings.merge !== 'newest');

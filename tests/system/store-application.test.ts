@@ -25,6 +25,9 @@ const cluster = await SecureCluster.start(apps, ['--nodes', '1', '--shards', '4'
 t.teardown(() => cluster.stop());
 const configOf = (user: string): string => cluster.configOf(user);
 
+const openSnapshots = async (): Promise<number> =>
+  Number(/^ringraft_scan_snapshots\b.* (\d+)$/m.exec(await cluster.output('metrics', 'n1'))?.[1]);
+
 const failureOf = (work: () => unknown): Promise<unknown> =>
   Promise.resolve()
     .then(work)
@@ -149,8 +152,6 @@ t.test('an application with a key prefix scans a snapshot, which is released how
   const store = await connect({ config: configOf('app-web'), timeout: '60s' });
   t.teardown(() => store.close());
   const carts = store.bucket('carts', { codec: text });
-  const openSnapshots = async (): Promise<number> =>
-    Number(/^ringraft_scan_snapshots\b.* (\d+)$/m.exec(await cluster.output('metrics', 'n1'))?.[1]);
   // Random bytes stay large when they are compressed, so they go to value files, and a page has only a few.
   const large = (): string => randomBytes(150_000).toString('hex');
   const keys = Array.from({ length: 12 }, (_, at) => `web.snapshot.${10 + at}`);
@@ -160,16 +161,11 @@ t.test('an application with a key prefix scans a snapshot, which is released how
 
   const pipeline = `"$0" "$@" | head -c 1`;
   const argv = [kvctlPath, 'scan', 'web.snapshot.', '--snapshot', '-o', 'raw', '-b', 'carts', '--timeout', '60s'];
-  const piped = await promisify(execFile)('sh', [
-    '-c',
-    pipeline,
-    process.execPath,
-    ...argv,
-    '--config',
-    configOf('admin'),
-  ]);
-  t.same(piped, { stdout: 'w', stderr: '' });
-  t.equal(await openSnapshots(), 0, 'kvctl releases its snapshot when its output is closed');
+  for (const user of ['admin', 'app-web']) {
+    const piped = await promisify(execFile)('sh', ['-c', pipeline, process.execPath, ...argv, '-c', configOf(user)]);
+    t.same(piped, { stdout: 'w', stderr: '' });
+    t.equal(await openSnapshots(), 0, `kvctl releases the snapshot of ${user} when its output is closed`);
+  }
   for await (const _ of carts.scan(range)) {
     t.ok((await openSnapshots()) > 0);
     break;
@@ -185,6 +181,47 @@ t.test('an application with a key prefix scans a snapshot, which is released how
   t.equal(await carts.count(range), 0);
   await until('the snapshot of a whole scan is released', async () => (await openSnapshots()) === 0);
   await t.rejects(carts.count({ snapshot: true }), { code: 'DENIED' });
+});
+
+t.test('a client that is closed in the middle of a scan releases its snapshot', async (t) => {
+  for (const [user, name] of Object.entries({ admin: 'users', 'app-shop': 'users', 'app-web': 'carts' })) {
+    const store = await connect({ config: configOf(user), timeout: '60s' });
+    const bucket = store.bucket(name, { codec: text });
+    const keys = ['web.closed.1', 'web.closed.2'];
+    for (const key of keys) await bucket.put(key, '1');
+    await bucket.scan({ prefix: 'web.closed.', snapshot: true, limit: 1 }).next();
+    await bucket.deleteMany(keys);
+    t.ok((await openSnapshots()) > 0, user);
+    await store.close();
+    await until(`the snapshot of ${user} is released`, async () => (await openSnapshots()) === 0);
+    t.match(await cluster.output('metrics', 'n1'), /^ringraft_scan_snapshots_expired\S* 0$/m, 'it has not expired');
+  }
+});
+
+t.test('a value that is too large for a page of a snapshot is read by its key, unless that has changed', async (t) => {
+  const store = await connect({ config: configOf('app-web'), timeout: '60s' });
+  t.teardown(() => store.close());
+  const carts = store.bucket('carts', { codec: text });
+  // This user gets pages in JSON, where each of these characters takes six bytes.
+  const large = '\u0001'.repeat(400_000);
+  const written = Object.entries({ a: large, b: 'small', c: 'small', d: large }).map(
+    ([name, value]): [string, string] => [`web.escaped.${name}`, value],
+  );
+  for (const [key, value] of written) await carts.put(key, value);
+  const read = async (atFirst?: () => Promise<unknown>): Promise<[string, string][]> => {
+    const items: [string, string][] = [];
+    for await (const { key, value } of carts.scan({ prefix: 'web.escaped.', snapshot: true })) {
+      if (items.push([key, value]) === 1) await atFirst?.();
+    }
+    return items;
+  };
+  t.ok(isDeepStrictEqual(await read(() => carts.put('web.escaped.e', 'later')), written));
+  await t.rejects(
+    read(() => carts.put('web.escaped.d', 'later')),
+    { code: 'SNAPSHOT_LOST', message: /too large for a page/ },
+  );
+  await until('the snapshots are released', async () => (await openSnapshots()) === 0);
+  await carts.deleteMany([...written.map(([key]) => key), 'web.escaped.e']);
 });
 
 t.test('an application with a key prefix queries an index by its whole prefix, or is refused', async (t) => {
@@ -227,6 +264,11 @@ t.test("kvctl's data commands print the same for an application with a key prefi
   for (const line of [...reads.map((read) => `${read} -b posts`), ...exports]) {
     t.same(await as('app-blog', line), await as('admin', line), line);
   }
+  for (const line of ['scan blog.', 'keys blog. -n 1', 'count blog.', 'export - blog.']) {
+    t.same(await as('app-blog', `${line} -b posts --snapshot`), await as('admin', `${line} -b posts`), line);
+  }
+  await until('the snapshots are released', async () => (await openSnapshots()) === 0);
+  t.match(await as('app-blog', 'export - blog. -b tags --snapshot'), { stdout: /^$/, stderr: /is leaderless/ });
   t.match((await as('app-blog', 'export - blog. -b posts')).stderr, 'left out 1 key on a lease');
 
   const exported = await done('export - blog. -b tags');

@@ -36,7 +36,7 @@ const cluster = await startTestCluster({
   shards: 2,
   buckets: {
     users: { indexes: { email: { on: '$.email', unique: true }, age: '$.age' } },
-    log: { ordered: true, ttl: '1h' },
+    log: { ordered: true, ttl: '1h', indexes: [{ name: 'level', on: '$.level' }] },
     carts: { mode: 'leaderless' },
   },
   secure: { applications: { shop: ['users', 'log', 'carts'] } },
@@ -60,7 +60,7 @@ t.test('after a reset, connected clients find the buckets of the options, empty'
   t.match(planned, [
     { name: 'default' },
     { name: 'users', indexes: [{ name: 'age' }, { name: 'email', unique: true }] },
-    { name: 'log', ordered: true, ttlMs: 3_600_000 },
+    { name: 'log', ordered: true, ttlMs: 3_600_000, indexes: [{ name: 'level', on: '$.level' }] },
     { name: 'carts', mode: 'leaderless' },
   ]);
   await admin.admin.createBucket('extra');
@@ -137,6 +137,7 @@ t.test('wrong arguments are refused by name', async (t) => {
     [{ node: 1 }, /unknown option "?node/],
     [{ nodes: 0 }, /nodes is a whole number from 1/],
     [{ buckets: { a: { indexes: { b: { unique: true } } } } }, /on of index b/],
+    [{ buckets: { a: { indexes: [{ on: '$.b' }] } } }, /name of an index of bucket a/],
     [{ secure: { applications: { shop: 'orders' } } }, /application shop is a list/],
     [{ secure: { applications: { shop: ['a.*'] } } }, /give a bucket/],
   ] as const) {

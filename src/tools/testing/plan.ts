@@ -47,11 +47,24 @@ const choiceOptions = { bucket: text, key: textOrBytes, shard: number };
 const checked = <Description extends Readonly<Record<string, OptionKind>>>(given: unknown, description: Description) =>
   checkedOptions(given as OptionsOf<Description>, knownOptions(description));
 
+/** A list is the form of `ensureBucket`, so that a program and its tests can share one declaration. */
+function namedIndexes(bucket: string, indexes: object): readonly (readonly [string, unknown])[] {
+  if (!Array.isArray(indexes)) {
+    checkArgument(`indexes of bucket ${bucket}`, indexes, byName('indexes'));
+    return Object.entries(indexes);
+  }
+  return indexes.map((each) => {
+    checkArgument(`an index of bucket ${bucket}`, each, optionKind('an object with name and on', isRecord));
+    const { name, ...definition } = each;
+    checkArgument(`name of an index of bucket ${bucket}`, name, text);
+    return [name, definition];
+  });
+}
+
 function bucketOf([name, given]: readonly [string, unknown]): PlannedBucket {
   checkArgument(`bucket ${name}`, given, optionKind('an object with its settings', isRecord));
   const { indexes = {}, ...settings } = given as { readonly indexes?: object };
-  checkArgument(`indexes of bucket ${name}`, indexes, byName('indexes'));
-  const planned = Object.entries(indexes).map(([index, each]) => {
+  const planned = namedIndexes(name, indexes).map(([index, each]) => {
     const { on, unique = false } = checked(typeof each === 'string' ? { on: each } : each, indexOptions);
     checkArgument(`on of index ${index}`, on, text);
     return { name: index, on: on as string, unique };

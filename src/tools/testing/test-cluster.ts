@@ -1,14 +1,16 @@
 /** `startTestCluster`: a real, throw-away cluster for the tests of an application. */
 import { checkArgument, optionKinds, ownOptions, RingraftError } from '../../base/index.js';
-import { type BucketSettings, connect, type Store, type StoreOptions } from '../../client/sdk/index.js';
+import { type BucketSettings, connect, type EnsureBucketOptions, type Store, type StoreOptions } from '../../client/sdk/index.js';
 import { choiceOf, planOf } from './plan.js';
 import { Supervisor } from './supervisor.js';
 
 /** What an index is over, such as `$.email` or `key:2`. */
 export type TestIndex = string | { readonly on: string; readonly unique?: boolean };
 
-/** The settings of `createBucket`, and the bucket's indexes by name. */
-export type TestBucket = BucketSettings & { readonly indexes?: Readonly<Record<string, TestIndex>> };
+/** The settings of `createBucket`, and the bucket's indexes: by name, or as the list that `ensureBucket` takes. */
+export type TestBucket = BucketSettings & {
+  readonly indexes?: Readonly<Record<string, TestIndex>> | EnsureBucketOptions['indexes'];
+};
 
 export type TestSecurity = {
   /** The grants of each application, as for `kvctl init --app`: a bucket such as `orders`, or some of its keys, such as `carts.web.>`. */

@@ -1,6 +1,12 @@
 /** `startTestCluster`: a real, throw-away cluster for the tests of an application. */
 import { checkArgument, optionKinds, ownOptions, RingraftError } from '../../base/index.js';
-import { type BucketSettings, connect, type EnsureBucketOptions, type Store, type StoreOptions } from '../../client/sdk/index.js';
+import {
+  type BucketSettings,
+  connect,
+  type EnsureBucketOptions,
+  type Store,
+  type StoreOptions,
+} from '../../client/sdk/index.js';
 import { choiceOf, planOf } from './plan.js';
 import { Supervisor } from './supervisor.js';
 

@@ -5,7 +5,7 @@
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, cpSync, readFileSync } from 'node:fs';
+import { copyFileSync, cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
@@ -71,6 +71,16 @@ async function checkBundle(t: Test, shop: string, bundle: string): Promise<void>
   }
 }
 
+/** The documents' test cannot compile this example, since Vitest is not installed. Its calls of the store are checked here. */
+async function checkVitestExample(shop: string): Promise<void> {
+  const page = readFileSync(join(packageRoot(), 'docs', 'test-cluster.md'), 'utf8');
+  const [code] = /^\/\/ visits\.test\.ts$[^`]+/m.exec(page) ?? [];
+  if (code === undefined) throw new Error('the page has no example for Vitest');
+  writeFileSync(join(shop, 'test', 'visits.test.ts'), code);
+  writeFileSync(join(shop, 'test', 'vitest.d.ts'), "declare module 'vitest';");
+  await outputOf(shop, 'npm', 'run', 'build');
+}
+
 t.test('the shop installs, compiles, passes its tests, and runs as a bundle', (t) =>
   inDirectory('shop', async (directory) => {
     const shop = join(directory, 'shop');
@@ -87,5 +97,6 @@ t.test('the shop installs, compiles, passes its tests, and runs as a bundle', (t
     const bundle = join(directory, 'shop.mjs');
     copyFileSync(join(shop, 'dist', 'shop.mjs'), bundle);
     await checkBundle(t, shop, bundle);
+    await checkVitestExample(shop);
   }),
 );

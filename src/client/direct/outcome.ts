@@ -305,7 +305,9 @@ export function errorOfLostRange(pending: PendingOperation, shardId: ShardId): R
 
 /** The error for an operation whose deadline has passed. */
 export function errorOfDeadline(pending: PendingOperation, isConnected: boolean): RingraftError {
-  const { timeoutMs, attempts } = pending;
+  const { attempts } = pending;
+  // A step of a longer call gets the time that is left, which is no whole number.
+  const timeoutMs = Math.round(pending.timeoutMs);
   const happened = happenedSoFar(pending);
   const isAnswered = pending.isWrite ? !pending.isUncertain : pending.link === undefined || pending.refusal !== 'none';
   if (!isAnswered) {

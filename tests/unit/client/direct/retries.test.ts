@@ -78,6 +78,13 @@ test('BUSY is retried on the same node with backoff', async (t) => {
   t.is(cluster.applied.length, 1);
 });
 
+test('an error names its timeout in whole milliseconds', async (t) => {
+  const { clock, cluster, client } = await oneShard({ timeoutMs: 500 });
+  cluster.script = ({ requestId }) => refusal(requestId, 'BUSY');
+  const error = (await rejection(clock, client.put('default', 'k', 'v', { timeoutMs: 67.2366 }))) as RingraftError;
+  t.regex(error.message, /after 67 ms$/);
+});
+
 test('BUSY until the timeout is BUSY and did not happen', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 500 });
   cluster.script = ({ requestId }) => refusal(requestId, 'BUSY', { message: 'its memory is full' });

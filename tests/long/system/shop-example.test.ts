@@ -63,7 +63,7 @@ async function checkBundle(t: Test, shop: string, bundle: string): Promise<void>
       const headers = { Authorization: `Bearer ${(await post('/sessions', anna)).token}`, 'Idempotency-Key': '1' };
       t.same(await post('/cart', { sku: 'tea', quantity: 2 }, headers), { tea: 2 });
       const { id } = await post('/orders', {}, headers);
-      t.equal(await outputOf(shop, process.execPath, bundle, 'report', login), '{"tea":{"available":3,"sold":2}}\n');
+      t.equal(await outputOf(shop, process.execPath, bundle, 'report', login), 'tea: 3 available, 2 sold\n');
       t.equal(await firstLineOf(t, bundle, 'work', login), `shipping ${id}`);
     });
   } finally {

@@ -81,7 +81,10 @@ async function route(shop: Shop, request: IncomingMessage, response: ServerRespo
 function refusalOf(error: unknown): Refusal {
   if (error instanceof Refusal) return error;
   console.error(error);
-  if (isRingraftError(error) && error.mayRetry) return new Refusal(503, 'send the same request again');
+  // After `unknown`, the Idempotency-Key makes a retry safe. A CONFLICT means that other writers won until the timeout.
+  if (isRingraftError(error) && (error.mayRetry || error.happened === 'unknown' || error.code === 'CONFLICT')) {
+    return new Refusal(503, 'send the same request again');
+  }
   return new Refusal(500, 'internal error');
 }
 

@@ -30,7 +30,9 @@ const commands: Record<string, (shop: Shop) => Promise<void>> = {
   },
 
   async report(shop) {
-    console.log(JSON.stringify(await stockReport(shop)));
+    for await (const { sku, available, sold } of stockReport(shop)) {
+      console.log(`${sku}: ${available} available, ${sold} sold`);
+    }
   },
 };
 

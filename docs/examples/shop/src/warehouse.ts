@@ -1,7 +1,7 @@
 /** The job queue and the stock report. */
 import { randomUUID } from 'node:crypto';
 import { ConflictError } from 'ringraft';
-import type { Article, Order, Shop } from './shop.js';
+import type { Order, Shop } from './shop.js';
 
 /**
  * Ships the oldest order that no worker has claimed, and returns whether there was one. If `ship` fails or the worker
@@ -32,9 +32,7 @@ export async function shipNext(shop: Shop, worker: string, ship: (order: Order) 
   return false;
 }
 
-/** The whole stock at one moment: each order is counted with all its items or with none. */
-export async function stockReport({ stock }: Shop): Promise<Record<string, Article>> {
-  const report: Record<string, Article> = {};
-  for await (const { key, value } of stock.scan({ snapshot: true })) report[key] = value;
-  return report;
+/** The whole stock at one moment, however many pages it has: each order is counted with all its items or with none. */
+export async function* stockReport({ stock }: Shop) {
+  for await (const { key, value } of stock.scan({ snapshot: true })) yield { sku: key, ...value };
 }

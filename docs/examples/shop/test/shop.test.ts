@@ -55,6 +55,8 @@ async function customer(name: string, cart: Cart = {}) {
 const customers = (count: number, cart: Cart) =>
   Promise.all(Array.from({ length: count }, (_, index) => customer(`user${index}`, cart)));
 
+const article = async (sku: string) => (await shop.stock.get(sku))?.value;
+
 const statuses = (responses: { status: number }[]) => responses.map(({ status }) => status).sort();
 
 test('an e-mail address is registered once, and logs in only with its password', async () => {
@@ -93,22 +95,27 @@ test('a repeated order returns the first one', async () => {
   assert.deepEqual(first.body.items, { tea: 2 });
   assert.deepEqual(await anna.order('click-1'), first);
   assert.deepEqual((await anna.order('click-2')).body, { error: 'the cart is empty' });
-  assert.deepEqual((await stockReport(shop)).tea, { available: 3, sold: 2 });
+  assert.deepEqual(await article('tea'), { available: 3, sold: 2 });
 });
 
-test('concurrent orders never oversell, and no report shows a part of one', async () => {
+test('concurrent orders never oversell', async () => {
   const buyers = await customers(8, { cup: 1, tea: 1 });
-  let isOrdering = true;
-  const ordered = Promise.all(buyers.map((buyer) => buyer.order())).finally(() => {
-    isOrdering = false;
-  });
-  while (isOrdering) {
-    const { cup, tea } = await stockReport(shop);
-    assert.deepEqual(cup, tea);
-  }
-  assert.deepEqual(statuses(await ordered), [200, 200, 200, 200, 200, 409, 409, 409]);
-  assert.deepEqual(await stockReport(shop), { cup: { available: 0, sold: 5 }, tea: { available: 0, sold: 5 } });
+  const ordered = await Promise.all(buyers.map((buyer) => buyer.order()));
+  assert.deepEqual(statuses(ordered), [200, 200, 200, 200, 200, 409, 409, 409]);
+  for (const sku of ['cup', 'tea']) assert.deepEqual(await article(sku), { available: 0, sold: 5 });
   assert.equal(await shop.orders.count(), 5);
+});
+
+test('a report leaves out an order that is placed while it is read', async () => {
+  // These sort between `cup` and `tea`, which puts the two on different pages.
+  await shop.stock.putMany(Array.from({ length: 3000 }, (_, index) => [`mug-${index}`, { available: 1, sold: 0 }]));
+  const anna = await customer('anna', { cup: 1, tea: 1 });
+  let total = 0;
+  for await (const { sku, available } of stockReport(shop)) {
+    if (sku === 'cup') assert.equal((await anna.order()).status, 200);
+    total += available;
+  }
+  assert.equal(total, 3010);
 });
 
 test('each order takes effect once when the leader is killed', async () => {
@@ -119,7 +126,7 @@ test('each order takes effect once when the leader is killed', async () => {
   const ordered = await Promise.all(ordering);
   assert.deepEqual(statuses(ordered), [200, 200, 200, 200, 200]);
   assert.deepEqual(await Promise.all(buyers.map((buyer) => buyer.order('click-1'))), ordered);
-  assert.deepEqual((await stockReport(shop)).tea, { available: 0, sold: 5 });
+  assert.deepEqual(await article('tea'), { available: 0, sold: 5 });
   assert.equal(await shop.jobs.count({ prefix: 'todo.' }), 5);
 });
 

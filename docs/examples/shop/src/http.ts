@@ -80,6 +80,7 @@ async function route(shop: Shop, request: IncomingMessage, response: ServerRespo
 
 function refusalOf(error: unknown): Refusal {
   if (error instanceof Refusal) return error;
+  if (isRingraftError(error, 'CLOSED')) return new Refusal(503, 'the shop is shutting down');
   console.error(error);
   // After `unknown`, the Idempotency-Key makes a retry safe. A CONFLICT means that other writers won until the timeout.
   if (isRingraftError(error) && (error.mayRetry || error.happened === 'unknown' || error.code === 'CONFLICT')) {

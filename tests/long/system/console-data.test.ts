@@ -153,6 +153,36 @@ async function test(): Promise<void> {
     });
   }
 
+  await t.test('a value that is saved after a conflict does not get an outdated expiry', async (t) => {
+    const expiry = async () => (await client.get('ordered', 'session'))?.expiresAtMs;
+    const edit = async (meanwhile: () => Promise<unknown>): Promise<void> => {
+      await open(keyAt('ordered', 'session'));
+      await button(page, 'Edit').click();
+      await page.locator('textarea').fill('mine');
+      await meanwhile();
+      await button(page, 'Save').click();
+    };
+    const saveMine = async (): Promise<void> => {
+      await button(page, 'Save yours').click();
+      await page.locator('textarea').waitFor({ state: 'detached' });
+    };
+    const hourMs = 3_600_000;
+    await client.put('ordered', 'session', 'a', { ttlMs: hourMs });
+    await edit(() => client.put('ordered', 'session', 'b', { ttlMs: 100 * hourMs }));
+    await saveMine();
+    t.ok(Number(await expiry()) > Date.now() + 99 * hourMs, 'the key stays extended');
+
+    await edit(async () => {
+      await client.delete('ordered', 'session');
+      await page.evaluate(`Date.now = () => ${Date.now() + 101 * hourMs}; undefined`);
+    });
+    await page.getByText('This key has expired').waitFor();
+    await page.getByLabel('Time to live').fill('2h');
+    await saveMine();
+    t.ok(Number(await expiry()) < Date.now() + 3 * hourMs, 'the key has the new TTL');
+    await client.delete('ordered', 'session');
+  });
+
   await t.test('a bucket is counted, configured and indexed, and searched by the index', async (t) => {
     await open('#buckets');
     await page.getByLabel('Name of a new bucket').fill('events');

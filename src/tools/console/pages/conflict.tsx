@@ -58,9 +58,15 @@ function Compared({
   );
 }
 
-type Props = { readonly bucket: string; readonly conflict: Conflict; readonly isNew: boolean; readonly mine: Content };
+type Props = {
+  readonly bucket: string;
+  readonly conflict: Conflict;
+  readonly isNew: boolean;
+  readonly hasExpired: boolean;
+  readonly mine: Content;
+};
 
-export function BothValues({ bucket, conflict: { id, theirs }, isNew, mine }: Props) {
+export function BothValues({ bucket, conflict: { id, theirs }, isNew, hasExpired, mine }: Props) {
   const { shown = [], revision = 0 } = theirs ?? {};
   const [first] = shown;
   const isComparable = shown.length === 1 && first?.type !== 'bytes' && first?.isCut === false && mine.form === 'text';
@@ -69,8 +75,8 @@ export function BothValues({ bucket, conflict: { id, theirs }, isNew, mine }: Pr
   return (
     <section class="conflict">
       <p class="warning" role="alert">
-        <b>Another client has {change} this key. Nothing was written.</b> Choose a value, or merge them in the editor
-        below.
+        <b>{hasExpired ? 'This key has expired' : `Another client has ${change} this key`}. Nothing was written.</b>{' '}
+        Choose a value, or merge them in the editor below.
       </p>
       <div class="beside">
         <article aria-label="Theirs">

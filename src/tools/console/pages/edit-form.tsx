@@ -40,11 +40,15 @@ export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
   const [warning, setWarning] = useState<{ readonly text: string; readonly content: Content }>();
   const [failure, setFailure] = useState<string>();
   const [isBusy, setIsBusy] = useState(false);
-  const expiresAtMs = value?.expiresAtMs ?? null;
 
   const id = value?.id ?? idOf(name);
   const shownConflict = conflict?.id === id ? conflict : undefined;
   const shownWarning = warning?.content === content ? warning.text : undefined;
+  // The expiry that can be kept is that of the replaced value. With an older one, the key would vanish too early.
+  const lastExpiryMs = value === undefined ? null : (shownConflict?.theirs ?? value).expiresAtMs;
+  const isGone = shownConflict !== undefined && shownConflict.theirs === undefined;
+  const hasExpired = isGone && lastExpiryMs !== null && lastExpiryMs <= Date.now();
+  const expiresAtMs = hasExpired ? null : lastExpiryMs;
 
   /** Replaces `base`, or creates the key if that is undefined. Shows both values if the key has changed since. */
   const write = async (bytes: Uint8Array, base: KeyValue | undefined): Promise<void> => {
@@ -112,7 +116,13 @@ export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
         </>
       ) : null}
       {shownConflict === undefined ? null : (
-        <BothValues bucket={bucket.name} conflict={shownConflict} isNew={value === undefined} mine={content} />
+        <BothValues
+          bucket={bucket.name}
+          conflict={shownConflict}
+          isNew={value === undefined}
+          hasExpired={hasExpired}
+          mine={content}
+        />
       )}
       <ValueField content={content} onContent={setContent} hasFocus={value !== undefined} />
       {expiresAtMs === null ? null : (
@@ -135,7 +145,10 @@ export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
                 ? `${ageText(bucket.ttlMs)}, as the bucket has it`
                 : 'none: it stays. Else 90s, 1h30m, 7d'
             }
-            onInput={({ currentTarget }) => setTtl(currentTarget.value)}
+            onInput={({ currentTarget }) => {
+              setTtl(currentTarget.value);
+              setStaysSo(false);
+            }}
           />
         </label>
       )}

@@ -1,0 +1,133 @@
+/**
+ * Goal: kvctl honours or refuses by name what users of redis-cli, etcdctl and `nats kv` type, and drops no word of a
+ * command line. Method: command lines against a fake client; a refusal must leave the store unchanged.
+ */
+import test from '#ava';
+import type { ClusterMapAnswer } from '../../../../src/protocol/wire/index.js';
+import { FakeClient, hastyClock, kvctl, namedServer } from '../../../support/fake-client.js';
+
+const nowMs = hastyClock().wallMs();
+
+async function ran(line: string, keys: readonly string[] = [], env: Record<string, string> = {}) {
+  const client = new FakeClient();
+  for (const key of keys) await client.put('default', key, 'old');
+  client.clusterMap = { map: { buckets: [{ name: 'users' }] } } as unknown as ClusterMapAnswer;
+  client.calls.length = 0;
+  const result = await kvctl(line.split(' '), { client, clock: hastyClock(), env: { ...namedServer, ...env } });
+  const stored = [...client.entries].map(([key, { value }]) => `${key}=${value}`).join(' ');
+  return { ...result, out: result.out.toString(), stored, calls: client.calls };
+}
+
+test("set honours the TTL options and NX of Redis' SET, in any case and order", async (t) => {
+  const expected: Readonly<Record<string, object>> = {
+    'EX 60': { ttlMs: 60_000 },
+    'ex 60': { ttlMs: 60_000 },
+    'Px 1500': { ttlMs: 1500 },
+    [`EXAT ${nowMs / 1000 + 90}`]: { ttlMs: 90_000 },
+    [`pxat ${nowMs + 250}`]: { ttlMs: 250 },
+    nx: { ifAbsent: true },
+    'nx ex 5': { ifAbsent: true, ttlMs: 5000 },
+    'PX 7 NX --request-id r': { ifAbsent: true, ttlMs: 7, requestId: 'r' },
+    'NX --ttl 1m': { ifAbsent: true, ttlMs: 60_000 },
+  };
+  for (const [words, options] of Object.entries(expected)) {
+    const { code, stored, calls } = await ran(`-b default set k v ${words}`);
+    t.deepEqual([code, stored, calls[0]?.options], [0, 'k=v', { timeoutMs: 5000, ...options }], words);
+  }
+  t.like(await ran('set k v NX', ['k']), { code: 4, stored: 'k=old' });
+  t.like((await ran('set k v EX 60', [], { KVCTL_TTL: '1h' })).calls[0]?.options, { ttlMs: 60_000 });
+});
+
+test('put takes every word as a key or a value, and so does set if the words are not options', async (t) => {
+  const expected: Readonly<Record<string, string>> = {
+    'put k v EX 60': 'k=v EX=60',
+    'put k v NX XX': 'k=v NX=XX',
+    'set a 1 b 2': 'a=1 b=2',
+    'set EX 60': 'EX=60',
+    'set k NX': 'k=NX',
+    'set a EX b GET': 'a=EX b=GET',
+    'set ny 1 nx 2 get 3': 'ny=1 nx=2 get=3',
+  };
+  for (const [line, stored] of Object.entries(expected)) t.like(await ran(line), { code: 0, stored }, line);
+});
+
+test('a line with a word that would be lost or misread is refused by its name, and changes nothing', async (t) => {
+  const expected: Readonly<Record<string, RegExp>> = {
+    'set k v XX': /XX .* not supported: .*--revision/,
+    'set k v nx get': /GET .* not supported/,
+    'set k v xx keepttl': /XX .* not supported/,
+    'set k v EX 60 KEEPTTL': /KEEPTTL .*--ttl/,
+    'set k v IFEQ old': /kvctl cas KEY OLD NEW/,
+    'set k v NX 60': /"60" is no option/,
+    'set k v EX': /EX takes a positive whole number of seconds; --ttl/,
+    'set k v EX 0': /EX takes/,
+    'set k v EX -1': /EX takes/,
+    'set k v ex 1h': /EX takes/,
+    'set k v PX 99999999999999999': /PX takes/,
+    'set k v EXAT 60': /EXAT 60 is in the past/,
+    'set k v EX 1 PX 2': /PX is a second time to live/,
+    'set k v EX 1 --ttl 2': /EX is a second time to live/,
+    'set k v EX 60 b 2': /"b" is no option/,
+    'set k v b 2 EX 60': /EX is an option .* --ttl/,
+    'del --prefix a -p b --yes': /--prefix is given more than once/,
+    'del -yp a --prefix=b': /--prefix is given more than once/,
+    'put k --from-file x --fromFile y': /--from-file is given more than once/,
+    'watch --key a --key b': /--key is given more than once/,
+    'del a --keys b': /--keys is no option/,
+    'put a v --value w': /--value is no option/,
+    'incr n 1 --by 5': /--by is no option/,
+    'keys --no-prefix': /--no-prefix is no option/,
+    'put a v --no-request-id': /--no-request-id is no option/,
+    'keys --no-after': /--no-after is no option/,
+    'get a --no-timeout': /--no-timeout is no option/,
+    'put a v --bucket.x 5': /Unknown argument: bucket\.x/,
+    'del --prefix a --field f --yes': /--field goes with keys/,
+    'del --prefix a --context c --yes': /--context is that of one key/,
+    'find age --count --rank a': /--count .* no --rank/,
+    'elect primary --wait 5s': /--wait is for a candidate/,
+    'shard move 1 --cancel --wait': /--cancel does not wait/,
+    'backup restore nowhere -b orders --replace': /--bucket does not limit a restore/,
+    'backup restore nowhere orders --settings': /--settings goes with all buckets/,
+    'init --secure nowhere --refresh --jetstream-domain d': /leave out --jetstream-domain/,
+  };
+  for (const [line, message] of Object.entries(expected)) {
+    const result = await ran(line, ['a', 'b.1']);
+    t.like(result, { code: 2, out: '', stored: 'a=old b.1=old' }, line);
+    t.regex(result.err, message, line);
+  }
+});
+
+test('the last value of a repeated setting wins, and a line that loses no word is accepted', async (t) => {
+  t.like((await ran('-b x put k v -b y --ttl 1h --ttl 1s')).calls[0], { bucket: 'y', options: { ttlMs: 1000 } });
+  t.is((await ran('put k --value v')).stored, 'k=v');
+  t.is((await ran('put k -- --key')).stored, 'k=--key');
+  t.is((await ran('keys -p a --prefix a', ['a', 'b'])).out, 'a\n');
+  t.is((await ran('keys -p a', ['a', 'b'], { KVCTL_PREFIX: 'b' })).out, 'a\n');
+  t.false(
+    'limit' in ((await ran('find age --count', ['a'], { KVCTL_LIMIT: '5' })).calls.at(-1)?.options ?? { limit: 0 }),
+  );
+});
+
+test('del --prefix writes with the quorum that it is given', async (t) => {
+  const { calls } = await ran('del --prefix a --yes -W 3 --strict', ['a']);
+  t.like(calls.at(-1), { what: 'delete', options: { writeQuorum: 3, strict: true } });
+});
+
+test('a wildcard is an ordinary character, and an empty result says so', async (t) => {
+  t.like(await ran('keys a*', ['a*1', 'a1']), { code: 0, out: 'a*1\n' });
+  t.like(await ran('count --prefix a*', ['a1']), { code: 0, out: '0\n' });
+  const advice = { 'keys *': /leave it out/, 'scan a*': /give a,/, 'count b.>': /give b\.,/ };
+  for (const [line, message] of Object.entries(advice)) {
+    const { code, err } = await ran(line, ['a', 'b.1']);
+    t.is(code, 0);
+    t.regex(err, message, line);
+  }
+});
+
+test('an argument that had no effect is explained on standard error', async (t) => {
+  t.like(await ran('keys users'), { code: 0, err: 'kvctl: users is read as a prefix: -b users lists that bucket\n' });
+  t.like(await ran('keys others'), { code: 0, err: '' });
+  t.regex((await ran('scan 0', ['a'])).err, /not as a cursor/);
+  t.regex((await kvctl(['hot', '-b', 'users'])).err, /--bucket has no effect/);
+  t.regex((await kvctl(['watch', 'a.>'], { signal: AbortSignal.abort() })).err, /not as a pattern: give a\.,/);
+});

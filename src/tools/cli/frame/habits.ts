@@ -23,7 +23,8 @@ export function inOwnTerms(argv: readonly string[], isCommand: (word: string) =>
   if (word === 'help') return inOwnTerms([...before, ...after.slice(0, 2), '--help'], isCommand);
   if (!isCommand(word)) return argv;
   const options = after.includes('--') ? after.slice(0, after.indexOf('--')) : after;
-  const name = word === 'get' && options.includes('--prefix') ? 'scan' : word;
+  const hasPrefix = options.some((option) => /^--prefix($|=(?!true$|false$))/.test(option));
+  const name = word === 'get' && hasPrefix ? 'scan' : word;
   const hasSwitch = listing.includes(name) && options.includes('--prefix');
   return [...before, name, ...(hasSwitch ? withoutPrefixSwitch(after, options.indexOf('--prefix')) : after)];
 }

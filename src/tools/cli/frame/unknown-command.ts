@@ -86,6 +86,7 @@ const notNeeded: Readonly<Record<string, string>> = {
   defrag: 'nodes reclaim disk space by themselves',
   kv: 'leave out "kv", and name the bucket with -b: kvctl get -b BUCKET KEY',
   select: 'every command names its bucket, with -b BUCKET or KVCTL_BUCKET',
+  version: 'kvctl --version prints the version, and takes no options',
 };
 
 /** The minimum length for a prefix match. A shorter prefix matches too many commands. */

@@ -16,6 +16,7 @@ test('lines whose meaning is certain work', async (t) => {
   for (const [line, expected] of [
     ['get --prefix user/ -o raw', users],
     ['-o raw get user/ --prefix', users],
+    ['get --prefix=user/ -o raw', users],
     ['get -b default user/ --prefix -o raw', users],
     ['get user/ --prefix --keys-only -o raw', 'user/1\nuser/2\n'],
     ['count user/ --prefix', '2\n'],
@@ -53,6 +54,7 @@ test('other lines change nothing, and say what to type', async (t) => {
     ['HSET a b c', /did you mean put KEY VALUE --field FIELD/],
     ['CLUSTER INFO', /did you mean cluster status/],
     ['SELECT 1', /-b BUCKET/],
+    ['version -o json', /kvctl --version/],
   ] as const) {
     const client = await shop();
     const { out, err } = await kvctl(line.split(' '), { client });

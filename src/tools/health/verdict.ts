@@ -117,6 +117,16 @@ const outageSentences = (seen: Seen): readonly string[] =>
     return [`${which} ${ids.length === 1 ? ofOne : ofSeveral}, ${result}.`];
   });
 
+/** A bucket in `available` mode is read from any replica while a shard has no leader. */
+function staleReadSentences(seen: Seen): readonly string[] {
+  const stopped = seen.shards.filter((each) => !isServing(each));
+  const dark = stopped.filter(({ state, voters }) => state === 'lost' || voters.length === 0);
+  const unreadable = bucketsIn(seen, dark);
+  const readable = bucketsIn(seen, stopped).filter((each) => each.mode === 'available' && !unreadable.includes(each));
+  if (readable.length === 0) return [];
+  return [`${capitalized(bucketsText('available', readable))} can still be read, but values may be stale.`];
+}
+
 /** What still works and what does not in the buckets that need no leader. */
 function leaderlessSentences({ map, buckets, up, shards }: Seen): readonly string[] {
   const leaderless = buckets.filter(({ merging }) => merging !== undefined);
@@ -213,7 +223,7 @@ export function verdictOf(map: ClusterMap, nodes: readonly SurveyedNode[]): Verd
   };
   const causes = causesOf(seen);
   const cause = causes.length === 0 ? [] : [`${causes.join('; ')}.`];
-  const effects = [...outageSentences(seen), ...leaderlessSentences(seen)];
+  const effects = [...outageSentences(seen), ...staleReadSentences(seen), ...leaderlessSentences(seen)];
   const outlook = replacementSentences(seen);
   if (unavailable.size > 0) {
     return { state: 'down', sentence: ['Down:', ...cause, ...effects, ...outlook].join(' '), ...facts };

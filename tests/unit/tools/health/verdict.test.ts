@@ -126,6 +126,13 @@ test('a cluster that is down names the shards, their share of the ring and the b
   t.like(judge({ ...three, buckets: buckets.slice(3) }, '123'), { state: 'down', unavailableBuckets: ['carts'] });
 });
 
+test('an available bucket can be read while every shard has a replica that responds', (t) => {
+  const buckets = [aBucket({ name: 'prices', mode: 'available' })];
+  t.regex(judge({ ...three, buckets }, '23').sentence, /^Down: .* Available bucket prices can still be read, /);
+  t.notRegex(judge({ ...three, buckets }, '2').sentence, /prices/);
+  t.notRegex(judge({ ...five, buckets }, '345').sentence, /can still be read/);
+});
+
 test('a leaderless bucket is down only if its quorum is strict and out of reach', (t) => {
   const withCarts = (...settings: [boolean, number?]) => ({ ...three, buckets: [leaderless('carts', ...settings)] });
   t.is(judge(withCarts(false), '12').state, 'degraded');

@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { isRingraftError, pause, RingraftError } from '../../../base/index.js';
-import { parseCount } from '../../../base/text/index.js';
+import { counted, parseCount } from '../../../base/text/index.js';
 import {
   type Backend,
   type BootstrappedCluster,
@@ -221,7 +221,7 @@ async function startFresh(
     const state = await startLocalCluster(options, process.env, context);
     const { brokers, nodes } = state;
     const servers = brokers.length === 1 ? 'nats-server' : `${brokers.length} nats-servers`;
-    context.io.err.write(`starting ${servers} and ${nodes.length} nodes ...\n`);
+    context.io.err.write(`starting ${servers} and ${counted(nodes.length, 'node')} ...\n`);
     await untilReadyWithProgress(context, state);
     return state;
   } catch (error) {

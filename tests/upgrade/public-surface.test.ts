@@ -45,7 +45,7 @@ t.test('a renamed subject is found', async (t) => {
 t.test("changes of today's declarations are found", async (t) => {
   const { declarations, module } = presentEntries.get('ringraft') as EntryPoint;
   const changes: readonly (readonly [from: string | RegExp, to: string, found: RegExp])[] = [
-    ['export declare function connect(', 'declare function connect(', /^connect: removed$/],
+    [/export declare function connect\(/g, 'declare function connect(', /^connect: removed$/],
     ['export declare type Duration', 'declare type Duration', /^Duration: removed$/],
     ['type Key = string | Uint8Array', 'type Key = Uint8Array', /\(key\): lost string$/],
     [/(type PutResult = [^}]*? revision: )number/, '$1string', /^PutResult\.revision: was number, is string$/],

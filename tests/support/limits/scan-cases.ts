@@ -96,7 +96,8 @@ export const scanCases: LimitCases = {
       for (const max = p.stated(4); ids.length < max; ) {
         // On a slow machine the limit on pauses may come first.
         const { body, error } = await p.node.ask(...request);
-        if (error?.message.startsWith('no snapshot was taken') !== true) ids.push(JSON.parse(body.toString()).snapshotId);
+        if (error?.message.startsWith('no snapshot was taken') !== true)
+          ids.push(JSON.parse(body.toString()).snapshotId);
       }
       await p.refused('BUSY', /the bucket has 4 open snapshots/, request);
       for (const snapshotId of ids) await p.done(p.subject('scan'), { snapshotId, release: true });

@@ -71,6 +71,7 @@ async function costOf(s: ClusterScenario, work: () => Promise<unknown>): Promise
   return { commands: commands - before.commands, lookUps: lookUps - before.lookUps, reads: reads - before.reads };
 }
 
+/** Changes all clients of the process, so only a serial test may call it. */
 async function asRelease02<T>(work: () => Promise<T>): Promise<T> {
   const { check } = UniqueChecks.prototype;
   const strip = ({ checkedIndexes: _, ...operation }: TransactionOperation): TransactionOperation => operation;
@@ -142,7 +143,7 @@ for (const level of [levelFor('valueFiles'), levelFor('entryQueries')]) {
   );
 }
 
-test(
+test.serial(
   'a client whose map lacks the newest unique index gets no duplicate into it',
   clusterScenario(options, async (t, s) => {
     await s.begin();
@@ -163,7 +164,7 @@ test(
   }),
 );
 
-test(
+test.serial(
   'a list of more than 256 elements is refused by name, also where it was there before the index',
   clusterScenario(options, async (t, s) => {
     await s.begin();
@@ -194,7 +195,7 @@ test(
   }),
 );
 
-test(
+test.serial(
   'a key with an overlong list keeps it, or a part of it, in writes that add other values',
   clusterScenario(options, async (t, s) => {
     await s.begin();

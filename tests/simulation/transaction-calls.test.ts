@@ -406,3 +406,20 @@ story('overlapping reads of one key give one value', async (t, { s, bucket, keys
   const ended = await doorOf(s, keys).transact(async (tx) => [tx, await both(tx)][0]);
   t.like(ended, { isEmpty: false, bucket: name, request: { if: { length: 1 }, do: { length: 0 } } });
 });
+
+story('transactions on the same keys in several shards all commit on a slow network', async (t, door) => {
+  const { s, bucket, values } = door;
+  const keys = ['a', 'b', 'c', 'd', 'e', 'f'];
+  s.cluster.network.distanceMs = () => s.world.fraction() * 200;
+  // Each transaction begins with another key, so that their primary shards differ.
+  const add = async (first: number): Promise<string> => {
+    const transaction = bucket.transaction();
+    for (let at = first; at < first + keys.length; at++) transaction.incr(keys[at % keys.length] as string);
+    await transaction.run({ timeout: 50_000 });
+    return 'committed';
+  };
+  const ends = await Promise.all(Array.from({ length: 12 }, (_, first) => ending(() => add(first))));
+  s.cluster.network.distanceMs = () => 0;
+  t.deepEqual(ends, new Array(12).fill('committed'));
+  t.deepEqual(await values(...keys), new Array(6).fill(12));
+});

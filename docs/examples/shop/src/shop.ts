@@ -12,8 +12,7 @@ export type Order = { id: string; userId: string; items: Cart };
 export const buckets = {
   users: { indexes: [{ name: 'email', on: '$.email', unique: true }] },
   sessions: { ttl: '12h' },
-  // An ordered bucket is in one shard, so an order locks all its articles in one step,
-  // and one of several competing orders always wins.
+  // An ordered bucket is in one shard, so an order locks all its articles in one step.
   stock: { ordered: true },
   carts: {},
   orders: {},

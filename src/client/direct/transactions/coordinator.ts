@@ -7,7 +7,8 @@
  * 1. Nothing takes effect before the primary shard has decided, so an earlier failure has not happened.
  * 2. The primary shard's decision is final, even if the coordinator never learns it. A shard that is not told asks the
  *    primary.
- * 3. On a lock conflict, an attempt aborts at once and releases its locks. No transaction waits for another.
+ * 3. On a lock conflict, an attempt aborts at once and releases its locks. No transaction waits for another while it
+ *    holds a lock. One that loses repeatedly waits for its turn (turns.ts).
  */
 import {
   type Clock,
@@ -29,6 +30,7 @@ import {
   StepKind,
   type TransactionAnswer,
   TransactionStatus,
+  type TransactionStep,
 } from '../../../protocol/wire/index.js';
 import { contentionBackoff } from '../retry-policy.js';
 import type { RoutingTable } from '../routing-table.js';
@@ -37,23 +39,24 @@ import { type RefusableTransaction, recordedRefusal, unlessRefused } from './rec
 import { checkRecordedScope, withScope } from './recorded-scope.js';
 import {
   answerIn,
+  finishTimeoutMs,
   type Identity,
   keyIn,
   keysByShard,
   keysIn,
+  neverHolds,
   partsByShard,
   type ShardPart,
   type Submit,
   stepOperation,
   tellsValues,
 } from './steps.js';
+import { Turns } from './turns.js';
 
 /** The maximum duration of an attempt. The primary shard remembers an aborted attempt for at least an hour. */
 const maxAttemptMs = 1_800_000;
 /** The tolerated clock skew between leaders. An attempt cannot commit this close to the expiry of one of its keys. */
 const maxSkewMs = 200;
-/** Timeout of the steps after the decision. If they fail, the shards resolve the locks themselves. */
-const finishTimeoutMs = 5000;
 /**
  * Forget steps, which let the primary shard discard its decisions, are batched because each takes an entry in that
  * shard's log.
@@ -89,7 +92,7 @@ const locked = (): RingraftError =>
 
 export class Coordinator {
   /** The attempts whose decision is still being sent to the other shards. */
-  readonly endings = new Set<Promise<void>>();
+  readonly endings = new Set<Promise<unknown>>();
   /** The attempts that all shards have finished, by primary shard. They wait for a Forget step. */
   private readonly finished = new Map<ShardId, Finished>();
   private readonly releases: GateReleases;
@@ -129,10 +132,7 @@ export class Coordinator {
     timeoutMs: number,
   ): Promise<TransactionAnswer> {
     const step = {
-      kind: StepKind.Decide,
-      attempt: Buffer.from(this.parts.newIdentity(), 'latin1'),
-      requestClient: request.clientId,
-      requestSequence: request.sequence,
+      ...this.decisionOf(request),
       notAfterMs: Number.MAX_SAFE_INTEGER,
       othersHold: true,
       othersThen: [recordedRefusal(0, refusal)],
@@ -147,6 +147,7 @@ export class Coordinator {
   ): Promise<TransactionAnswer> {
     const { clock, random, routes, submit } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
+    const turns = new Turns(this.parts);
     for (let retries = 0; ; retries++) {
       const leftMs = deadlineMs - clock.nowMs();
       if (leftMs <= 0) throw locked();
@@ -161,11 +162,61 @@ export class Coordinator {
         // Aborted means that a split has put the keys into different shards.
         if (answer.status !== TransactionStatus.Aborted) return answer;
       } else {
-        const answer = await this.attempt(transaction, own, others, request, leftMs);
+        const attempt = (ms: number) => this.attempt(transaction, own, others, request, turns, ms);
+        const answer = await (turns.isNeeded
+          ? this.inTurn(transaction, request, turns, leftMs, attempt)
+          : attempt(leftMs));
         if (answer !== undefined) return answer;
       }
       await pause(clock, contentionBackoff.fullJitterMs(random, retries));
     }
+  }
+
+  /**
+   * Makes the attempt if the transaction gets its turn. A client resends a slow request, so a copy may have committed
+   * meanwhile. Its outcome is returned without an attempt, which would only delay the others.
+   */
+  private async inTurn(
+    { home }: RefusableTransaction,
+    request: Identity | undefined,
+    turns: Turns,
+    timeoutMs: number,
+    attempt: (timeoutMs: number) => Promise<TransactionAnswer | undefined>,
+  ): Promise<TransactionAnswer | undefined> {
+    const { clock } = this.parts;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    try {
+      const [turn, recalled] = await Promise.allSettled([
+        turns.take(timeoutMs),
+        request && this.recall(home, request, timeoutMs),
+      ]);
+      if (recalled.status === 'fulfilled' && recalled.value !== undefined) return recalled.value;
+      const leftMs = deadlineMs - clock.nowMs();
+      if (turn.status === 'rejected' && !isRingraftError(turn.reason, 'TIMEOUT')) throw notHappened(turn.reason);
+      return turn.status === 'fulfilled' && turn.value && leftMs > 0 ? await attempt(leftMs) : undefined;
+    } finally {
+      this.inBackground(turns.release());
+    }
+  }
+
+  /** Returns the recorded outcome of a request, if it has one. The step itself never decides anything. */
+  private async recall(home: KeyName, request: Identity, timeoutMs: number): Promise<TransactionAnswer | undefined> {
+    const step = { ...this.decisionOf(request), comparisons: [{ ...neverHolds(home), isNeeded: true }] };
+    const answer = answerIn(await this.parts.submit(stepOperation(home, step), timeoutMs));
+    return answer.status === TransactionStatus.Aborted || answer.status === TransactionStatus.Outdated
+      ? undefined
+      : answer;
+  }
+
+  private decisionOf({ clientId, sequence }: Identity): Partial<TransactionStep> {
+    const attempt = Buffer.from(this.parts.newIdentity(), 'latin1');
+    return { kind: StepKind.Decide, attempt, requestClient: clientId, requestSequence: sequence };
+  }
+
+  /** The caller does not wait for locks to be released, but closing the client does. */
+  private inBackground(release: Promise<unknown> | undefined): void {
+    const ending = release?.finally(() => this.endings.delete(ending as Promise<unknown>));
+    if (ending !== undefined) this.endings.add(ending);
   }
 
   private identityFor(part: ShardPart): Identity | undefined {
@@ -182,6 +233,7 @@ export class Coordinator {
     own: ShardPart,
     others: readonly ShardPart[],
     request: Identity | undefined,
+    turns: Turns,
     timeoutMs: number,
   ): Promise<TransactionAnswer | undefined> {
     const { home, maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt } = transaction;
@@ -195,7 +247,8 @@ export class Coordinator {
       const prepared = await this.prepare(home, others, attempt, timeoutMs);
       const leftMs = timeoutMs - (clock.nowMs() - beganMs);
       if (prepared === 'outdated') return outdated;
-      if (prepared === undefined || leftMs <= 0) return undefined;
+      if ('blocked' in prepared) return turns.noteLoss(prepared.blocked);
+      if (leftMs <= 0) return undefined;
       const told = request === undefined && !hasValues(prepared) ? onlyImpossible(prepared) : prepared;
       const step = {
         kind: StepKind.Decide,
@@ -213,12 +266,10 @@ export class Coordinator {
       branch = unknown;
       const answer = answerIn(await submit(stepOperation(home, step, this.identityFor(own)), leftMs));
       branch = answer.status === TransactionStatus.Done && answer.attempt.equals(attempt) ? answer.branch : Branch.None;
-      if (answer.status === TransactionStatus.Aborted) return undefined;
+      if (answer.status === TransactionStatus.Aborted) return turns.noteLoss([home]);
       return told === prepared ? answer : withOthers(answer, prepared);
     } finally {
-      // The caller does not wait for the locks to be released.
-      const ending = this.end(home, attempt, keys, branch).finally(() => this.endings.delete(ending));
-      this.endings.add(ending);
+      this.inBackground(this.end(home, attempt, keys, branch));
     }
   }
 
@@ -234,7 +285,7 @@ export class Coordinator {
   }
 
   /**
-   * The prepare phase. Returns undefined if another transaction has locked a key, and `outdated` if a required
+   * The prepare phase. Returns a key of each shard in which another transaction has a lock, or `outdated` if a required
    * comparison does not hold. If it rejects, nothing has happened.
    */
   private async prepare(
@@ -242,7 +293,7 @@ export class Coordinator {
     others: readonly ShardPart[],
     attempt: Buffer,
     timeoutMs: number,
-  ): Promise<Prepared | 'outdated' | undefined> {
+  ): Promise<Prepared | 'outdated' | { readonly blocked: readonly KeyName[] }> {
     const { submit } = this.parts;
     const asked = others.map(async (part) => {
       const step = { kind: StepKind.Prepare, attempt, home, ...part };
@@ -256,7 +307,8 @@ export class Coordinator {
       answers.push(one.value);
     }
     if (answers.some(({ status }) => status === TransactionStatus.Outdated)) return 'outdated';
-    if (answers.some(({ status }) => status !== TransactionStatus.Prepared)) return undefined;
+    const blocked = others.filter((_, at) => answers[at]?.status !== TransactionStatus.Prepared).map(keyIn);
+    if (blocked.length > 0) return { blocked };
     const ends = answers.map(({ expiresAtMs }) => expiresAtMs).filter((endMs) => endMs > 0);
     return {
       hold: answers.every(({ holds }) => holds),

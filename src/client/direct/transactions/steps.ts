@@ -1,7 +1,10 @@
 /** Encodes two-phase commit steps as operations, and splits a transaction by shard. */
-import type { ShardId } from '../../../base/index.js';
+import { emptyBytes, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
+  ComparedPart,
+  type Comparison,
+  ComparisonOperator,
   decodeTransactionAnswer,
   encodeStep,
   type KeyName,
@@ -20,6 +23,9 @@ import type { KnownTransaction } from './request.js';
 
 /** The id under which a shard records an outcome. A repeated request with the same identity gets the same outcome. */
 export type Identity = { readonly clientId: Buffer; readonly sequence: number };
+
+/** Timeout of the steps after the decision. If they fail, the shards resolve the locks themselves. */
+export const finishTimeoutMs = 5000;
 
 /** Sends an operation with retries. It rejects as a caller's operation does. */
 export type Submit = (operation: Operation, timeoutMs: number) => Promise<OperationResult>;
@@ -44,9 +50,19 @@ export const tellsValues = ({ thenDo, elseDo }: ShardPart): boolean =>
 
 export const answerIn = ({ value }: OperationResult): TransactionAnswer => decodeTransactionAnswer(value);
 
+/** A comparison for a step that must name a key and change nothing: no revision is negative. */
+export const neverHolds = ({ bucketId, key }: KeyName): Comparison => ({
+  bucketId,
+  key,
+  part: ComparedPart.Revision,
+  operator: ComparisonOperator.Less,
+  revision: 0,
+  value: emptyBytes,
+});
+
 export type ShardPart = Pick<KnownTransaction, 'comparisons' | 'thenDo' | 'elseDo'>;
 
-const shardOf = (routes: RoutingTable, { key }: KeyName): ShardId => routes.routeAt(ringHash(key)).id;
+export const shardOf = (routes: RoutingTable, { key }: KeyName): ShardId => routes.routeAt(ringHash(key)).id;
 
 /**
  * The distinct keys of a part. They are deduplicated because every replica receives them and keeps them for a while.

@@ -18,10 +18,13 @@ const soonMs = 100;
 
 export type MapChangeProposerParts = { readonly clock: Clock; readonly maps: LocalMap; readonly groups: RaftGroups };
 
+/** `epoch` is that of the map for which the entry was proposed. */
+type ProposedEntry = { readonly term: number; readonly index: number; readonly epoch: number };
+
 export abstract class MapChangeProposer {
   private dueMs = 0;
   /** The last entry proposed to each group. No other is proposed while it is in flight. */
-  private readonly proposed = new WeakMap<Group, { readonly term: number; readonly index: number }>();
+  private readonly proposed = new WeakMap<Group, ProposedEntry>();
 
   constructor(
     private readonly told: MapChangeProposerParts,
@@ -45,7 +48,7 @@ export abstract class MapChangeProposer {
     for (const group of groups) {
       if (group.shardId === systemShardId || !group.raft.isLeader || !this.tell(group)) continue;
       groups.mark(group);
-      this.dueMs = nowMs + Math.min(soonMs, this.everyMs);
+      this.dueMs = Math.min(this.dueMs, nowMs + soonMs);
     }
   }
 
@@ -53,11 +56,16 @@ export abstract class MapChangeProposer {
   private tell(group: Group): boolean {
     const { raft } = group;
     const last = this.proposed.get(group);
-    if (last?.term === raft.currentTerm && raft.appliedIndex < last.index) return false;
+    const { epoch } = this.told.maps.current;
+    if (last?.term === raft.currentTerm && raft.appliedIndex < last.index) {
+      // The changes of a newer map follow as soon as this entry is applied, not after a whole interval.
+      if (last.epoch < epoch) this.dueMs = 0;
+      return false;
+    }
     const commands = this.newsFor(group);
     const proposed = commands.length === 0 ? undefined : proposeOwn(this.told, group, commands);
     if (proposed === undefined) return false;
-    this.proposed.set(group, proposed);
+    this.proposed.set(group, { term: proposed.term, index: proposed.index, epoch });
     return true;
   }
 }

@@ -91,6 +91,8 @@ export const featureLevels = {
   namedRequests: 15,
   /** A cluster that has lost a majority can be recovered by force, and its map has a generation. */
   forcedRecovery: 15,
+  /** One change of the cluster map can replace many buckets with empty ones. */
+  bucketRenewals: 15,
   /** The system shard records the last good backup. */
   lastBackup: 15,
   /**

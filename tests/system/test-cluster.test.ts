@@ -86,6 +86,22 @@ t.test('after a reset, connected clients find the buckets of the options, empty'
   t.same(await admin.admin.buckets(), planned);
 });
 
+t.test('a reset replaces all buckets in one change of the map', async (t) => {
+  const epoch = async (): Promise<number> => (await admin.admin.map()).map.epoch;
+  await shop.bucket('log').put('a', 'x');
+  const before = await epoch();
+  await cluster.reset();
+  const answer = await admin.admin.manage({ op: 'history', limit: 100 });
+  const changes = 'changes' in answer ? answer.changes.filter((change) => change.epoch > before) : [];
+  t.same(
+    changes.map(({ kind }) => kind).filter((kind) => kind === 'bucketCreated' || kind === 'bucketRemoved'),
+    ['bucketCreated'],
+  );
+  t.equal((await shop.bucket('log').put('b', 'x')).revision, 1);
+  await usersOf(shop).put('anna', { ...anna, age: 31 });
+  await t.rejects(usersOf(shop).put('bert', anna), { code: 'NOT_UNIQUE' });
+});
+
 t.test('faults take effect, and a reset heals them', async (t) => {
   const users = usersOf(admin);
   const choice = { bucket: 'users', key: 'anna' };

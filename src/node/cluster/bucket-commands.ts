@@ -13,6 +13,7 @@ import {
   liveBucket,
   type ManagerRequest,
   type MapBucket,
+  type Merging,
   maxBuckets,
   maxBucketsEver,
   maxOrdinaryValueBytes,
@@ -174,6 +175,36 @@ export function renewMirror(
     kind: 'bucketCreated',
     summary: `bucket ${name} (${bucket.id}), in place of (${id}), to copy its source again`,
     buckets: [bucket, { ...known, isRemoved: true }],
+  };
+}
+
+/** The settings for a new leaderless bucket, which begins at this epoch and has never been shared. */
+const mergingFrom = (since: number, { sharedSince: _, ...merging }: Merging): Merging => ({ ...merging, since });
+
+export function renewBuckets(
+  map: ClusterMap,
+  { ids }: Extract<ManagerRequest, { readonly op: 'renewBuckets' }>,
+  wallMs: number,
+): ChangeDraft | undefined {
+  if (!supports(levelOf(map), 'bucketRenewals')) {
+    const levels = `from feature level ${levelFor('bucketRenewals')} on, and the cluster has ${levelOf(map)}`;
+    throw bad(`buckets are renewed ${levels}`);
+  }
+  const wanted = new Set(ids);
+  const old = map.buckets.filter(({ id, isRemoved }) => !isRemoved && wanted.has(id));
+  if (old.length === 0) return undefined;
+  const renewed: MapBucket[] = [];
+  for (const { ringTag: _tag, createdAtMs: _at, indexes: _indexes, replaces: _replaces, ...kept } of old) {
+    if (kept.mirror !== undefined) throw bad(`bucket ${kept.name} is a mirror, which only its source may empty`);
+    const id = unusedId({ ...map, buckets: [...map.buckets, ...renewed] });
+    const createdAtMs = kept.ordered === true ? wallMs : undefined;
+    const merging = kept.merging && mergingFrom(map.epoch + 1, kept.merging);
+    renewed.push(wholeBucket({ ...kept, id, createdAtMs, merging }));
+  }
+  return {
+    kind: 'bucketCreated',
+    summary: `empty buckets in place of ${old.map(({ name, id }) => `${name} (${id})`).join(', ')}`,
+    buckets: [...renewed, ...old.map((bucket) => ({ ...bucket, isRemoved: true }))],
   };
 }
 

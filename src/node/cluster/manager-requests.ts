@@ -114,6 +114,7 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   },
   renameBucket: { name: bucketName, to: bucketName, replace: optional('true or false', isFlag) },
   renewMirror: { name: bucketName, id: required('the id of a bucket', isCount) },
+  renewBuckets: { ids: required('a list of ids of buckets', listOf(isCount)) },
   removeBucket: { name: bucketName },
   createIndex: {
     name: bucketName,

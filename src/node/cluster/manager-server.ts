@@ -372,6 +372,8 @@ export class ManagerServer {
         return ofBucket(request.name, (map) =>
           bucketOrders.renewMirror(map, request, Math.floor(this.parts.clock.wallMs())),
         );
+      case 'renewBuckets':
+        return change((map) => bucketOrders.renewBuckets(map, request, Math.floor(this.parts.clock.wallMs())));
       case 'removeBucket':
         return ofBucket(request.name, (map) => bucketOrders.removeBucket(map, request));
       case 'createIndex':

@@ -135,6 +135,11 @@ export type ManagerRequest =
   | { readonly op: 'view' }
   /** Ends the period after a forced recovery in which no lock is granted. */
   | { readonly op: 'releaseLocks' }
+  /**
+   * Replaces these buckets, in one atomic change, with empty ones that have their names and settings and no indexes. Ids
+   * of removed buckets are skipped, so a retry changes nothing. From feature level 15.
+   */
+  | { readonly op: 'renewBuckets'; readonly ids: readonly number[] }
   | { readonly op: 'map' }
   /** Returns map changes, newest first. With `before`, only those of lower epochs. */
   | { readonly op: 'history'; readonly limit: number; readonly before?: number }

@@ -2,43 +2,74 @@
  * Replaces all buckets of a test cluster by empty ones. Keys, versions, leases, locks, index entries and request ids all belong to the id of
  * a bucket, which is never reused, so none of them is left. A client that still knows the old id is refused and looks the name up again.
  */
-import { isRingraftError, RingraftError, systemClock } from '../../base/index.js';
-import { createUniqueIndex, fetchBuckets } from '../../client/admin/index.js';
+import { isDeepStrictEqual } from 'node:util';
+import { isRingraftError, RingraftError } from '../../base/index.js';
+import { fetchBuckets, order, runBucketCommand } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { StoreAdministration } from '../../client/sdk/index.js';
+import type { MapBucket } from '../../protocol/wire/index.js';
 import type { PlannedBucket } from './messages.js';
 import { timeoutMs } from './until.js';
-
-/** The index of an empty bucket is built at once. */
-const pollMs = 1;
 
 /** Waits for all, so that no command is still in flight after a failure. */
 async function all(commands: readonly Promise<unknown>[]): Promise<void> {
   for (const settled of await Promise.allSettled(commands)) if (settled.status === 'rejected') throw settled.reason;
 }
 
-async function create(client: RingraftClient, admin: StoreAdministration, bucket: PlannedBucket): Promise<void> {
-  const { name, settings, indexes } = bucket;
-  const waiting = { clock: systemClock, signal: new AbortController().signal, timeoutMs, everyMs: pollMs };
-  try {
-    await admin.createBucket(name, settings);
-    await all(
-      indexes.map(({ name: index, on, unique }) =>
-        unique ? createUniqueIndex(client, { name, index, on }, waiting) : admin.createIndex(name, index, on),
-      ),
-    );
-  } catch (error) {
+/** Adds the bucket's name to the error of one of its commands. */
+const naming = (name: string, command: Promise<unknown>): Promise<unknown> =>
+  command.catch((error: unknown) => {
     if (!isRingraftError(error)) throw error;
     throw new RingraftError(error.code, `bucket ${name}: ${error.message}`, { happened: error.happened, cause: error });
-  }
+  });
+
+/** What a bucket keeps when it is renewed. */
+function settingsOf(bucket: MapBucket): object {
+  const { id: _id, ringTag: _tag, createdAtMs: _at, indexes: _indexes, merging, ...settings } = bucket;
+  return { ...settings, merging: { ...merging, since: undefined } };
 }
 
-export async function replaceBuckets(
-  client: RingraftClient,
-  admin: StoreAdministration,
-  planned: readonly PlannedBucket[],
-): Promise<void> {
-  const { buckets } = await fetchBuckets(client, timeoutMs);
-  await all(buckets.map(({ name }) => admin.removeBucket(name)));
-  await all(planned.map((bucket) => create(client, admin, bucket)));
+export class PlannedBuckets {
+  /** The settings of the planned buckets as the manager completed them. Undefined until they are first created. */
+  private settings: readonly object[] | undefined;
+
+  constructor(
+    private readonly client: RingraftClient,
+    private readonly admin: StoreAdministration,
+    private readonly planned: readonly PlannedBucket[],
+  ) {}
+
+  async existing(): Promise<readonly MapBucket[]> {
+    return (await fetchBuckets(this.client, timeoutMs)).buckets;
+  }
+
+  /** Resolves once the cluster map has the new buckets and indexes. The nodes build and enforce the indexes a moment later. */
+  async replace(buckets: readonly MapBucket[]): Promise<void> {
+    const { client, planned } = this;
+    const isUnchanged = isDeepStrictEqual(buckets.map(settingsOf), this.settings);
+    // Every change of the map is a durable write on every node, so one change for all buckets is much faster than two for each.
+    if (isUnchanged) await order(client, { op: 'renewBuckets', ids: buckets.map(({ id }) => id) }, timeoutMs);
+    else await this.removeAndCreate(buckets);
+    await all(
+      planned.flatMap(({ name, indexes }) => indexes.map((each) => naming(name, this.createIndex(name, each)))),
+    );
+  }
+
+  private async removeAndCreate(existing: readonly MapBucket[]): Promise<void> {
+    await all(existing.map(({ name }) => this.admin.removeBucket(name)));
+    await all(this.planned.map(({ name, settings }) => naming(name, this.admin.createBucket(name, settings))));
+    this.settings ??= (await this.existing()).map(settingsOf);
+  }
+
+  /** An empty bucket has no duplicates, so a unique index needs no wait and no search between its states. */
+  private async createIndex(
+    name: string,
+    { name: index, on, unique }: PlannedBucket['indexes'][number],
+  ): Promise<void> {
+    await runBucketCommand(this.client, { op: 'createIndex', name, index, on, unique }, timeoutMs);
+    if (!unique) return;
+    for (const state of ['checking', 'kept'] as const) {
+      await runBucketCommand(this.client, { op: 'setUnique', name, index, unique: state }, timeoutMs);
+    }
+  }
 }

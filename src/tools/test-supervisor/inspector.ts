@@ -8,6 +8,7 @@ import {
   type AdminRequest,
   adminSubject,
   type ClusterMap,
+  isKeptUnique,
   levelOf,
   liveBucket,
   type NodeStatus,
@@ -67,14 +68,22 @@ export class Inspector {
     return agreedLeader(await this.statuses(reachable), shard.id);
   }
 
-  /** Whether every node has the manager's map, knows the leader of each of its shards, and has built all indexes. */
+  /** Whether every node has the manager's map, knows the leader of each of its shards, has built all indexes and enforces the unique ones. */
   async isReady(nodes: readonly string[]): Promise<boolean> {
-    const map = await fetchMap(this.client, requestTimeoutMs);
+    const [map, statuses, maps] = await Promise.all([
+      fetchMap(this.client, requestTimeoutMs),
+      this.statuses(nodes),
+      Promise.all(nodes.map((id) => this.mapAt(id))),
+    ]);
     if (levelOf(map) < newestFeatureLevel) return false;
-    const [statuses, maps] = await Promise.all([this.statuses(nodes), Promise.all(nodes.map((id) => this.mapAt(id)))]);
     const indexes = map.buckets.flatMap((bucket) => bucket.indexes ?? []);
-    const hasIndexes = ({ indexes: built = [] }: NodeStatus): boolean =>
-      indexes.every((index) => built.some(({ id, part }) => id === index.id && part === 1));
+    const hasIndexes = ({ nodeId, indexes: built = [] }: NodeStatus): boolean => {
+      const hasShards = map.shards.some(({ replicas }) => replicas.some((replica) => replica.nodeId === nodeId));
+      return indexes.every((index) => {
+        const state = built.find(({ id }) => id === index.id);
+        return state?.part === 1 && (state.isUnique === true || !isKeptUnique(index) || !hasShards);
+      });
+    };
     return (
       maps.every(({ epoch }) => epoch >= map.epoch) &&
       statuses.every(hasIndexes) &&

@@ -1,12 +1,12 @@
 /** A running test cluster: its nodes, its faults and its reset. */
 import { RingraftError, systemClock } from '../../base/index.js';
-import { connectClient, defaultTimeoutMs, type RingraftClient } from '../../client/direct/index.js';
-import { connect, type StoreAdministration } from '../../client/sdk/index.js';
+import { connectClient, defaultTimeoutMs } from '../../client/direct/index.js';
+import { connect } from '../../client/sdk/index.js';
 import { loadConfig } from '../../protocol/config/index.js';
 import type { Bus, NatsOptions } from '../../protocol/transport/index.js';
 import { kvdPath } from '../local-cluster/index.js';
 import { type Broker, brokerName, clusterName, startBroker } from './broker.js';
-import { replaceBuckets } from './buckets.js';
+import { PlannedBuckets } from './buckets.js';
 import type { Children } from './children.js';
 import { Inspector } from './inspector.js';
 import type { ClusterPlan, ShardChoice, SupervisorCalls } from './messages.js';
@@ -20,7 +20,7 @@ type Processes = {
   readonly links: ReadonlyMap<string, NodeLink>;
 };
 
-type Clients = { readonly client: RingraftClient; readonly admin: StoreAdministration; readonly inspector: Inspector };
+type Clients = { readonly buckets: PlannedBuckets; readonly inspector: Inspector };
 
 function linkOf({ links, plan }: Processes, node: string): NodeLink {
   const link = links.get(node);
@@ -63,7 +63,8 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
     const check = (): void => checkRunning(processes, plan.nodes);
     const client = await until('a node', () => connectClient(bus, { cluster: clusterName }), check);
     const { admin } = await connect({ config: broker.adminConfig, timeout: timeoutMs });
-    const cluster = new SupervisedCluster(processes, { client, admin, inspector: new Inspector(bus, client) });
+    const buckets = new PlannedBuckets(client, admin, plan.buckets);
+    const cluster = new SupervisedCluster(processes, { buckets, inspector: new Inspector(bus, client) });
     await cluster.untilReady();
     await cluster.reset();
     return cluster;
@@ -114,10 +115,10 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
   }
 
   async reset(): Promise<void> {
-    const { client, admin } = this.clients;
     await this.heal();
-    await this.drain();
-    await replaceBuckets(client, admin, this.processes.plan.buckets);
+    const { buckets } = this.clients;
+    const [existing] = await Promise.all([buckets.existing(), this.drain()]);
+    await buckets.replace(existing);
     await this.untilReady();
   }
 

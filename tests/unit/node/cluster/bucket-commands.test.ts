@@ -6,6 +6,7 @@ import {
   createBucket,
   removeBucket,
   renameBucket,
+  renewBuckets,
 } from '../../../../src/node/cluster/bucket-commands.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
@@ -256,4 +257,38 @@ test('a maxValueBytes above 900,000 needs feature level 15', (t) => {
   t.is(createBucket(old, { ...order, maxValueBytes: 900_000 }).buckets?.[0]?.maxValueBytes, 900_000);
   t.throws(() => createBucket(old, { ...order, maxValueBytes: 900_001 }), { message: /900000 needs feature level 15/ });
   t.is(createBucket(current, { ...order, maxValueBytes: 2 ** 20 }).buckets?.[0]?.maxValueBytes, 2 ** 20);
+});
+
+test('renewBuckets: one change gives the buckets new ids, with their settings and without their indexes', (t) => {
+  const users = { name: 'users', ttlMs: 5000 };
+  const log = { name: 'log', ordered: true };
+  const buckets = [
+    aBucket(),
+    aBucket({ ...users, id: bucketId(2), indexes: [{ name: 'age', on: '$.age', id: 1 }] }),
+    aBucket({ ...log, id: bucketId(3), ringTag: 3, createdAtMs: 1 }),
+    aBucket({ id: bucketId(4), name: 'copy', mirror: { from: 'east', bucket: 'copy' } }),
+  ];
+  const map = aMap(1, [n1, n2, n3], { buckets, level: newestFeatureLevel });
+  const order = { op: 'renewBuckets', ids: [3, 2, 2] } as const;
+  const next = after(map, renewBuckets(map, order, 70));
+  t.deepEqual(next.buckets, [
+    buckets[0],
+    buckets[3],
+    aBucket({ ...users, id: bucketId(5) }),
+    aBucket({ ...log, id: bucketId(6), ringTag: 6, createdAtMs: 70 }),
+  ]);
+  t.is(renewBuckets(next, order, 80), undefined, 'a retry changes nothing');
+  t.throws(() => renewBuckets(map, { ...order, ids: [2, 4] }, 70), {
+    code: 'BAD_REQUEST',
+    message: /copy is a mirror/,
+  });
+  t.throws(() => renewBuckets({ ...map, level: 14 }, order, 70), { message: /from feature level 15 on/ });
+});
+
+test('renewBuckets: a leaderless bucket begins at the new epoch, and has never been shared', (t) => {
+  const settings = { kind: 'set', writeQuorum: 2, readQuorum: 2, isStrict: false } as const;
+  const carts = aBucket({ mode: 'leaderless', merging: { ...settings, since: 1, sharedSince: 1 } });
+  const map = aMap(1, [n1, n2, n3], { buckets: [carts], level: newestFeatureLevel });
+  const next = after(map, renewBuckets(map, { op: 'renewBuckets', ids: [carts.id] }, 70));
+  t.deepEqual(next.buckets[0]?.merging, { ...settings, since: next.epoch });
 });

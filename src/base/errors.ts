@@ -72,6 +72,11 @@ const passing: ReadonlySet<ErrorCode> = new Set([
   ...(['DISK_FULL', 'CORRUPT', 'UNREACHABLE', 'TOO_STALE'] as const),
 ]);
 
+export const isTransientCode = (code: ErrorCode): boolean => passing.has(code);
+
+/** The errors of writes that have a request id. */
+const ofIdempotentWrites = new WeakSet<RingraftError>();
+
 export class RingraftError extends Error {
   override readonly name = 'RingraftError';
   readonly code: ErrorCode;
@@ -86,11 +91,11 @@ export class RingraftError extends Error {
   }
 
   /**
-   * Whether a retry is safe and useful: the same call can succeed later, and nothing is applied twice. A write with a
-   * request id may also be retried when this is false because `happened` is `unknown`.
+   * Whether a retry is safe and useful: the same call can succeed later, and nothing is applied twice. If `happened` is
+   * `unknown`, that holds only for a write with a request id.
    */
   get mayRetry(): boolean {
-    return this.happened === 'no' && passing.has(this.code);
+    return (this.happened === 'no' || ofIdempotentWrites.has(this)) && isTransientCode(this.code);
   }
 }
 
@@ -130,4 +135,24 @@ export function afterEffect(error: unknown, done?: string, more: ErrorDetails['f
     fields,
     cause: error,
   });
+}
+
+/** Records that the failed write has a request id. The error must belong to that write alone. */
+export function markIdempotent<Failure extends RingraftError>(error: Failure): Failure {
+  ofIdempotentWrites.add(error);
+  return error;
+}
+
+/** Converts the error of a write so that `mayRetry` accounts for its request id. It copies, because calls can share an error. */
+export function underRequestId<Failure>(error: Failure, requestId: string | undefined): Failure | RingraftError {
+  if (requestId === undefined || !isRingraftError(error) || error.mayRetry || !isTransientCode(error.code))
+    return error;
+  return markIdempotent(new RingraftError(error.code, error.message, error));
+}
+
+/** Adds to the message of a DENIED error what to do about it. Any other error is returned unchanged. */
+export function withAdviceIfDenied(error: unknown, advice: string): unknown {
+  if (!isRingraftError(error, 'DENIED')) return error;
+  const { message, happened, fields } = error;
+  return new RingraftError('DENIED', `${message}; ${advice}`, { happened, fields, cause: error });
 }

@@ -239,6 +239,21 @@ story('a commit names only the buckets of its own keys', async (t, { s, bucket, 
   t.deepEqual(await values('rate'), [1]);
 });
 
+story("an error at the deadline names the caller's timeout, not the last request's share", async (t, door) => {
+  const { s, bucket, clock, transact } = door;
+  const failure = async (last: (tx: Transacting) => unknown): Promise<string> => {
+    const work = async (tx: Transacting) => {
+      await pause(clock, 700);
+      await last(tx);
+    };
+    return ((await ending(() => transact(work, { timeout: 1000 }))) as Error).message;
+  };
+  await bucket.put('a', 1);
+  s.cluster.leaderOf((s.map.shards[0] as MapShard).id)?.crash(false);
+  t.regex(await failure((tx) => tx.put(bucket, 'a', 2)), / 1000 ms/);
+  t.regex(await failure((tx) => tx.get(bucket, 'a')), / 1000 ms/);
+});
+
 async function createUniqueIndex({ s, clock }: Door): Promise<void> {
   const index = { name, index: 'email' };
   await s.client.raw.manage({ op: 'createIndex', ...index, on: '$.email', unique: true }, timeoutMs);

@@ -1,5 +1,5 @@
 /** Secondary index queries over the NATS API: paged results, counts and the rank of a key. */
-import { asBuffer, checkedOptions, emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
+import { asBuffer, checkedOptions, emptyBytes, RingraftError } from '../../base/index.js';
 import { parseWhere, type Where } from '../../protocol/indexes/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
@@ -15,7 +15,7 @@ import type { Exchange } from './exchange.js';
 import { isProtobuf, type Place, protobufHeaders } from './key-call.js';
 import { FormChoice } from './request-forms.js';
 import { decodeAnswer, errorIn, errorOf } from './responses.js';
-import { deniedList, type Page, readPage } from './scan-call.js';
+import { type Page, readPage, withPrefixAdvice } from './scan-call.js';
 import { behindBucket } from './watch-call.js';
 
 /** The maximum number of items in a page, with values and with keys only. */
@@ -111,7 +111,7 @@ export type FindingParts = {
 };
 
 const denied = (error: unknown): never => {
-  throw isRingraftError(error, 'DENIED') ? deniedList(error) : error;
+  throw withPrefixAdvice(error);
 };
 
 function askedBy(where: Where, options: FindOptions): FindParameters {

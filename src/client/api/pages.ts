@@ -21,7 +21,7 @@ import {
 } from '../direct/index.js';
 import type { Exchange } from './exchange.js';
 import type { Place } from './key-call.js';
-import { besideOf, deniedList, type Page, type PageRequest, ScanCall, SnapshotNoticeCall } from './scan-call.js';
+import { besideOf, type Page, type PageRequest, ScanCall, SnapshotNoticeCall, withPrefixAdvice } from './scan-call.js';
 
 /** The maximum number of items in a page, with values and with keys only. */
 const pageItems = 1000;
@@ -159,7 +159,7 @@ class Pages {
     const page = await parts.exchange
       .ask(new ScanCall(this.place, asked), forMs ?? parts.timeoutMs)
       .catch((error: unknown) => {
-        throw isRingraftError(error, 'DENIED') ? deniedList(error) : error;
+        throw withPrefixAdvice(error);
       });
     this.snapshotId ??= page.snapshotId;
     return page;

@@ -1,6 +1,6 @@
 /** The request for one page of a scan, with a protobuf body or with the key prefix in the subject. */
 import { isUtf8 } from 'node:buffer';
-import { asBuffer, bytesOfField, bytesOfShown, emptyBytes, RingraftError } from '../../base/index.js';
+import { asBuffer, bytesOfField, bytesOfShown, emptyBytes, withAdviceIfDenied } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   encodeLease,
@@ -220,9 +220,5 @@ function jsonPage(message: BusMessage, subject: string): ReturnType<typeof decod
 }
 
 /** Adds a hint about permitted prefixes to the error for a scan that NATS denied. */
-export const deniedList = (error: RingraftError): RingraftError =>
-  new RingraftError(
-    'DENIED',
-    `${error.message}; who is limited to keys lists them by a prefix of whole tokens, such as "web."`,
-    { fields: error.fields, cause: error },
-  );
+export const withPrefixAdvice = (error: unknown): unknown =>
+  withAdviceIfDenied(error, 'who is limited to keys lists them by a prefix of whole tokens, such as "web."');

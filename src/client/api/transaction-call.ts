@@ -3,7 +3,7 @@
  * prefix after the bucket, those of several buckets (`ScopeChoice`), or any keys if the subject has no bucket.
  */
 import { randomUUID } from 'node:crypto';
-import { asBuffer, emptyBytes, isRingraftError } from '../../base/index.js';
+import { asBuffer, isRingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   encodePublicRequest,
@@ -16,6 +16,7 @@ import {
 import {
   checkTransaction,
   namedKeys,
+  receiptProbe,
   type TransactionOptions,
   type TransactionOutcome,
   type TransactionRequest,
@@ -172,14 +173,13 @@ export class TransactionCall implements ApiCall<TransactionResult> {
 
   /**
    * If the error says that another attempt with this receipt, over other keys, has used the request id: a request for
-   * that attempt's outcome. Its comparison always fails, so it commits nothing itself.
+   * that attempt's outcome.
    */
   recallAfter(error: unknown): TransactionCall | undefined {
     const { receipt } = this.asked;
     const scope = isRingraftError(error, 'DENIED') ? error.fields.scope : undefined;
     if (receipt === undefined || typeof scope !== 'string') return undefined;
-    const home = { bucket: receipt.bucket ?? this.place.bucket, key: receipt.key };
-    const request = { if: [{ ...home, is: '<', revision: 0 } as const], receipt: { ...home, value: emptyBytes } };
+    const request = receiptProbe({ bucket: receipt.bucket ?? this.place.bucket, key: receipt.key });
     return new TransactionCall(this.place, request, { requestId: this.requestId }, parseScope(scope));
   }
 }

@@ -1,3 +1,4 @@
+export { CallDeadline } from './call-deadline.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';
 export * from './common.js';
 export { connectClient } from './connect.js';
@@ -12,6 +13,6 @@ export {
 } from './ordered-calls.js';
 export { snapshotsOf } from './snapshots.js';
 export * from './transactions/fields.js';
-export { namedKeys } from './transactions/request.js';
+export { namedKeys, receiptProbe } from './transactions/request.js';
 export * from './transactions/types.js';
 export * from './types.js';

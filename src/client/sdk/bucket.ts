@@ -1,5 +1,5 @@
 /** The SDK's `Bucket`: all key operations, with keys and values in the program's own types. */
-import { afterEffect, checkedOptions, type KnownOptions, refuseOptions } from '../../base/index.js';
+import { afterEffect, checkedOptions, type KnownOptions, refuseOptions, underRequestId } from '../../base/index.js';
 import type { Where } from '../../protocol/indexes/index.js';
 import type { Watcher } from '../api/index.js';
 import type {
@@ -49,6 +49,7 @@ import {
   type RemoveOptions,
   readOptionsOf,
   scanOptionsOf,
+  timeoutOf,
   type UpdateOptions,
   type VersionOptions,
   type WatchOptions,
@@ -95,7 +96,10 @@ export class Bucket<Read, Write = Read, Key = string> {
     ask: (asked: WriteOptions) => Promise<T>,
   ): Promise<T> {
     const asked = writeOptionsOf(options, kinds, this.parts.valueCodec.encode);
-    return unlessAborted(options?.signal, 'unknown', () => ask(asked));
+    const written = unlessAborted(options?.signal, 'unknown', () => ask(asked));
+    const { requestId } = asked;
+    if (requestId === undefined) return written;
+    return written.catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
   }
 
   /**
@@ -296,7 +300,7 @@ export class Bucket<Read, Write = Read, Key = string> {
         .map(([key, value]) => [this.keyBytes(key), valueCodec.encode(value)] as const);
       return keys.putMany(this.name, raw, asked);
     });
-    return allOf(outcomes);
+    return allOf(outcomes, options?.requestId);
   }
 
   /**
@@ -308,7 +312,7 @@ export class Bucket<Read, Write = Read, Key = string> {
       const raw = listOf(wanted, 'keys').map((key) => this.keyBytes(key));
       return this.parts.keys.deleteMany(this.name, raw, asked);
     });
-    return allOf(outcomes);
+    return allOf(outcomes, options?.requestId);
   }
 
   /**
@@ -326,7 +330,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     checkedOptions(options, known.together);
     checkList(wanted);
     const keys = wanted.map((key) => this.codecs.keyBytes(key));
-    const asked = options.timeout === undefined ? {} : { timeoutMs: millisecondsOf(options.timeout) };
+    const asked = timeoutOf(options);
     const found = await unlessAborted(options.signal, 'no', () => this.parts.keys.getTogether(this.name, keys, asked));
     return found.map((entry, at) => (entry === undefined ? undefined : this.entryOf(wanted[at] as Key, entry)));
   }

@@ -13,6 +13,7 @@ import {
   RingraftError,
   systemClock,
   systemRandom,
+  withAdviceIfDenied,
 } from '../../base/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import { type Bus, connectNats, type NatsOptions, natsLogin } from '../../protocol/transport/index.js';
@@ -91,8 +92,10 @@ export async function connect(first: unknown = {}, second?: StoreOptions): Promi
 /** The users of `kvctl init --secure` may subscribe only under their own inbox prefix. */
 function withInboxHint(error: unknown): unknown {
   if (!isRingraftError(error, 'DENIED') || !String(error.fields.subject).startsWith('_INBOX.')) return error;
-  const message = `${error.message}; give the option inboxPrefix, which is nats.inboxPrefix in the user's configuration`;
-  return new RingraftError('DENIED', message, { fields: error.fields, cause: error });
+  return withAdviceIfDenied(
+    error,
+    "give the option inboxPrefix, which is nats.inboxPrefix in the user's configuration",
+  );
 }
 
 function optionsIn(first: unknown, second: StoreOptions | undefined): StoreOptions {

@@ -15,6 +15,7 @@ import {
   pause,
   RingraftError,
   systemClock,
+  withAdviceIfDenied,
 } from '../../base/index.js';
 import { checkSameSettings, createBucketIfMissing, type RequestedBucketSettings, shownBucket } from '../admin/index.js';
 import type { Watcher } from '../api/index.js';
@@ -148,9 +149,7 @@ function missingIndexes(
 
 async function describe(watcher: EnsureParts['watcher'], name: string, signal: AbortSignal) {
   const description = await watcher.describe(name, signal).catch((error: unknown) => {
-    if (!isRingraftError(error, 'DENIED')) throw error;
-    const message = `${error.message}; checking a bucket needs the right to read all of it`;
-    throw new RingraftError('DENIED', message, { fields: error.fields, cause: error });
+    throw withAdviceIfDenied(error, 'checking a bucket needs the right to read all of it');
   });
   if (description === undefined) {
     throw new RingraftError('CONFIG', 'a node of release 0.2 cannot describe a bucket to an application');

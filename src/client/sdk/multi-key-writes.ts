@@ -1,5 +1,5 @@
 /** Multi-key writes, of which some may fail. */
-import { described, RingraftError } from '../../base/index.js';
+import { described, markIdempotent, RingraftError, underRequestId } from '../../base/index.js';
 import type { Settled } from '../direct/index.js';
 
 /**
@@ -35,7 +35,7 @@ export function listOf<Item>(items: Iterable<Item>, what: string): Item[] {
 }
 
 /** Returns the results, or throws unless all operations succeeded. */
-export function allOf<Result>(outcomes: readonly Settled<Result>[]): Result[] {
+export function allOf<Result>(outcomes: readonly Settled<Result>[], requestId?: string): Result[] {
   const results: Result[] = [];
   const errors: Error[] = [];
   for (const outcome of outcomes) {
@@ -45,5 +45,7 @@ export function allOf<Result>(outcomes: readonly Settled<Result>[]): Result[] {
   const [first] = errors;
   if (first === undefined) return results;
   if (!(first instanceof RingraftError)) throw first;
-  throw new PartlyFailedError(first, errors.length, outcomes);
+  if (requestId === undefined) throw new PartlyFailedError(first, errors.length, outcomes);
+  const marked = outcomes.map((each) => (each.ok ? each : { ...each, error: underRequestId(each.error, requestId) }));
+  throw markIdempotent(new PartlyFailedError(first, errors.length, marked));
 }

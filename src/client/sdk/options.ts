@@ -328,10 +328,14 @@ export function writeOptionsOf<Value>(
   return { ...translated(others), ifValue: toBytes(encode(ifValue), 'value of ifValue') };
 }
 
+/** The `timeout` of a call as the option of the underlying clients. */
+export const timeoutOf = ({ timeout }: CallOptions): { readonly timeoutMs?: number } =>
+  timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) };
+
 function translated({ timeout, maxStaleness, ttl, lease, signal: _, ...same }: Given): ReadOptions & WriteOptions {
   return {
     ...(same as ReadOptions & WriteOptions),
-    ...(timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) }),
+    ...timeoutOf({ timeout }),
     ...(maxStaleness === undefined ? {} : { maxStalenessMs: millisecondsOf(maxStaleness) }),
     ...(ttl === undefined ? {} : { ttlMs: millisecondsOf(ttl) }),
     ...(lease === undefined ? {} : { lease: lease.name, leaseRevision: lease.revision }),
@@ -352,7 +356,7 @@ export function scanOptionsOf<Bound>(
     ...bound('gte', gte),
     ...bound('lt', lt),
     ...(signal === undefined ? {} : { [timeLeft]: () => (signal.aborted ? 0 : Number.POSITIVE_INFINITY) }),
-    ...(timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) }),
+    ...timeoutOf({ timeout }),
   };
 }
 

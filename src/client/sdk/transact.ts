@@ -12,15 +12,22 @@ import {
   type Clock,
   checkArgument,
   checkedOptions,
-  emptyBytes,
   isRingraftError,
   messageOf,
   optionKinds,
   pause,
   type Random,
   RingraftError,
+  underRequestId,
 } from '../../base/index.js';
-import { contentionBackoff, type KeyClient, type TransactionRequest, type TransactionResult } from '../direct/index.js';
+import {
+  CallDeadline,
+  contentionBackoff,
+  type KeyClient,
+  receiptProbe,
+  type TransactionRequest,
+  type TransactionResult,
+} from '../direct/index.js';
 import { unlessAborted } from './aborting.js';
 import { millisecondsOf } from './options.js';
 import { type BucketAndKey, Footprint, Transacting } from './transacting.js';
@@ -44,7 +51,7 @@ export async function transact<T>(parts: TransactParts, work: Work<T>, options: 
 }
 
 class Call<T> {
-  private readonly deadlineMs: number;
+  private readonly deadline: CallDeadline;
   /** The first key that the function used in any of its runs. A request id is recorded in that key's shard. */
   private firstKey: BucketAndKey | undefined;
 
@@ -54,21 +61,19 @@ class Call<T> {
     private readonly options: TransactionCallOptions,
   ) {
     const { timeout = parts.timeoutMs } = options;
-    this.deadlineMs = parts.clock.nowMs() + millisecondsOf(timeout);
+    this.deadline = new CallDeadline(parts.clock, millisecondsOf(timeout));
   }
-
-  private readonly leftMs = (): number => Math.max(1, Math.round(this.deadlineMs - this.parts.clock.nowMs()));
 
   async outcome(): Promise<Outcome<T>> {
     const { clock, random, keys } = this.parts;
     for (let retries = 0; ; retries++) {
-      const footprint = new Footprint(keys, this.leftMs);
+      const footprint = new Footprint(keys, this.deadline);
       const outcome = await this.run(footprint);
       this.firstKey ??= footprint.firstKey;
       if (this.firstKey === undefined) return outcome;
       const final = await this.settle(outcome, footprint, this.firstKey);
       if (final !== undefined) return final;
-      if (clock.nowMs() + contentionBackoff.delayMs(retries) >= this.deadlineMs) throw contended();
+      if (clock.nowMs() + contentionBackoff.delayMs(retries) >= this.deadline.atMs) throw contended();
       await unlessAborted(this.options.signal, 'no', () =>
         pause(clock, contentionBackoff.fullJitterMs(random, retries)),
       );
@@ -122,16 +127,10 @@ class Call<T> {
     return this.earlierOutcome(firstKey);
   }
 
-  /**
-   * Returns the outcome of an earlier call that committed under the same request id, if any. The request's comparison
-   * (revision < 0) always fails, so it commits nothing itself.
-   */
+  /** Returns the outcome of an earlier call that committed under the same request id, if any. */
   private async earlierOutcome(firstKey: BucketAndKey): Promise<Outcome<T> | undefined> {
     if (this.options.requestId === undefined) return undefined;
-    const { receipt } = await this.send({
-      if: [{ ...firstKey, is: '<', revision: 0 }],
-      receipt: { ...firstKey, value: emptyBytes },
-    });
+    const { receipt } = await this.send(receiptProbe(firstKey));
     return receipt === undefined ? undefined : outcomeIn(receipt);
   }
 
@@ -142,12 +141,12 @@ class Call<T> {
     const { signal, requestId } = this.options;
     const isWrite = (request.do?.length ?? 0) > 0;
     return unlessAborted(signal, isWrite ? 'unknown' : 'no', async () => {
-      if (isWrite && clock.nowMs() >= this.deadlineMs) {
+      if (isWrite && clock.nowMs() >= this.deadline.atMs) {
         throw new RingraftError('TIMEOUT', 'the time was over before the function had ended; nothing was changed');
       }
-      const options = { timeoutMs: this.leftMs(), ...(request.receipt !== undefined && { requestId }) };
-      return keys.transact(bucket, request, options);
-    });
+      const options = { timeoutMs: this.deadline.leftMs(), ...(request.receipt !== undefined && { requestId }) };
+      return keys.transact(bucket, request, options).catch(this.deadline.rethrow);
+    }).catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
   }
 }
 

@@ -3,7 +3,13 @@
  * commit.
  */
 import { ConflictError, described, mapKey, RingraftError, refuseOptions } from '../../base/index.js';
-import type { KeyClient, TransactionComparison, TransactionRequest, TransactionWork } from '../direct/index.js';
+import type {
+  CallDeadline,
+  KeyClient,
+  TransactionComparison,
+  TransactionRequest,
+  TransactionWork,
+} from '../direct/index.js';
 import type { Coding } from './transaction.js';
 import {
   knownInTransactions,
@@ -39,7 +45,7 @@ export class Footprint {
 
   constructor(
     private readonly client: Pick<KeyClient, 'get'>,
-    private readonly leftMs: () => number,
+    private readonly deadline: CallDeadline,
   ) {}
 
   get writes(): readonly TransactionWork[] {
@@ -58,10 +64,10 @@ export class Footprint {
   }
 
   private async fetch({ bucket, key }: BucketAndKey, name: string): Promise<Buffer | undefined> {
-    const options = { consistency: 'linearizable', available: false, timeoutMs: this.leftMs() } as const;
+    const options = { consistency: 'linearizable', available: false, timeoutMs: this.deadline.leftMs() } as const;
     const found = await this.client.get(bucket, key, options).catch((error: unknown) => {
       this.reads.delete(name);
-      throw error;
+      return this.deadline.rethrow(error);
     });
     if (!this.hasEnded) this.comparisons.push({ bucket, key, revision: found?.revision ?? 0 });
     return found?.value;

@@ -1,8 +1,8 @@
 /** A builder for transactions on one bucket. */
-import { afterEffect, checkedOptions, RingraftError, refuseOptions } from '../../base/index.js';
+import { afterEffect, checkedOptions, RingraftError, refuseOptions, underRequestId } from '../../base/index.js';
 import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionWork } from '../direct/index.js';
 import { unlessAborted } from './aborting.js';
-import { type Duration, millisecondsOf } from './options.js';
+import { type Duration, millisecondsOf, timeoutOf } from './options.js';
 import {
   knownInTransactions as known,
   type Requirement,
@@ -122,7 +122,7 @@ export class Transaction<Read, Write = Read, Key = string> {
    */
   async run(options: TransactionCallOptions = {}): Promise<TransactionDone<Read, Key>> {
     const { timeout, signal, requestId } = checkedOptions(options, known.run);
-    const asked = { requestId, timeoutMs: timeout === undefined ? undefined : millisecondsOf(timeout) };
+    const asked = { requestId, ...timeoutOf({ timeout }) };
     const [first, second] = this.branches;
     const request = {
       if: [...this.comparisons],
@@ -131,7 +131,7 @@ export class Transaction<Read, Write = Read, Key = string> {
     };
     const { succeeded, results } = await unlessAborted(signal, 'unknown', () =>
       this.keys.transact(this.coding.name, request, asked),
-    );
+    ).catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
     const steps = succeeded ? first : second;
     try {
       return { succeeded, results: results.map((result, at) => this.shown((steps[at] as Step<Key>).key, result)) };

@@ -3,11 +3,11 @@
  * is a transaction with a receipt: a failed comparison records nothing, and at most one attempt of all calls commits.
  */
 import { createHash } from 'node:crypto';
-import { afterEffect, ConflictError, emptyBytes, RingraftError } from '../../base/index.js';
-import type { KeyClient, TransactionRequest, TransactionResult } from '../direct/index.js';
+import { afterEffect, ConflictError, RingraftError } from '../../base/index.js';
+import { type KeyClient, receiptProbe, type TransactionRequest, type TransactionResult } from '../direct/index.js';
 import { unlessAborted } from './aborting.js';
 import type { Changed } from './entries.js';
-import { type CallOptions, millisecondsOf, type PutOptions } from './options.js';
+import { type CallOptions, millisecondsOf, type PutOptions, timeoutOf } from './options.js';
 import type { Coding } from './transaction.js';
 
 /** A larger value is represented by its hash, because it would not fit into one message with its copy. */
@@ -53,10 +53,9 @@ export class UpdateOnce<Read, Write, Key> {
     return this.resultIn(receipt, revision, options);
   }
 
-  /** The result of an earlier call with this id, if one has committed. The comparison always fails, so nothing is written. */
+  /** The result of an earlier call with this id, if one has committed. Nothing is written. */
   async earlier(options: CallOptions): Promise<Changed<Write, Key> | undefined> {
-    const key = this.stored;
-    const request = { if: [{ key, is: '<', revision: 0 }], receipt: { key, value: emptyBytes } } as const;
+    const request = receiptProbe({ key: this.stored });
     const { receipt, receiptRevision } = await unlessAborted(options.signal, 'no', () => this.send(request, options));
     return receipt === undefined ? undefined : this.resultIn(receipt, receiptRevision, options);
   }
@@ -94,5 +93,3 @@ export class UpdateOnce<Read, Write, Key> {
     return found.value;
   }
 }
-
-const timeoutOf = ({ timeout }: CallOptions) => (timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) });

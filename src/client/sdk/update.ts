@@ -9,8 +9,9 @@ import {
   RingraftError,
   systemClock,
   systemRandom,
+  underRequestId,
 } from '../../base/index.js';
-import type { GetResult, LookUpResult, PutResult } from '../direct/index.js';
+import { CallDeadline, type GetResult, type LookUpResult, type PutResult } from '../direct/index.js';
 import type { Changed, Entry } from './entries.js';
 import { type GetOptions, known, millisecondsOf, type PutOptions, type UpdateOptions } from './options.js';
 import { isRefusedEarly } from './transact.js';
@@ -35,8 +36,11 @@ export async function update<Read, Write, Key>(
 ): Promise<Changed<Write, Key>> {
   checkArgument('the change of update', change, optionKinds.action);
   const { initial, timeout, requestId, ...others } = checkedOptions(options, known.update);
-  const deadlineMs = systemClock.nowMs() + (timeout === undefined ? parts.timeoutMs : millisecondsOf(timeout));
-  const leftMs = (): number => Math.max(1, deadlineMs - systemClock.nowMs());
+  const deadline = new CallDeadline(systemClock, millisecondsOf(timeout ?? parts.timeoutMs));
+  const { leftMs } = deadline;
+  /** For the update's own requests. What `change` throws is passed on as it is. */
+  const own = <T>(request: Promise<T>): Promise<T> =>
+    request.catch(deadline.rethrow).catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
   const { signal, field, strict } = options;
   const once = requestId === undefined ? undefined : parts.once(requestId);
 
@@ -45,11 +49,11 @@ export async function update<Read, Write, Key>(
     const old = before === undefined ? initialOf(key, initial) : before.value;
     const value = await change(old, before?.siblings ?? [old]);
     const condition = before === undefined ? { ifAbsent: true } : { ifRevision: before.revision };
-    return write(value, { ...others, timeout: leftMs(), ...(context === undefined ? condition : { context }) });
+    return own(write(value, { ...others, timeout: leftMs(), ...(context === undefined ? condition : { context }) }));
   };
 
   for (let retries = 0; ; retries++) {
-    const found = await latest(parts, { timeout: leftMs(), signal, field, strict, available: false });
+    const found = await own(latest(parts, { timeout: leftMs(), signal, field, strict, available: false }));
     if (once !== undefined && found.context !== undefined) throw notLeaderless();
     // Only a conflict of the write is retried, not one that `change` throws.
     let isWriting = false;
@@ -61,10 +65,11 @@ export async function update<Read, Write, Key>(
     } catch (error) {
       // The attempt may have failed only because an earlier call with this id has already changed the key.
       const mayBeRepeated = !isWriting || isRingraftError(error, 'CONFLICT') || isRefusedEarly(error);
-      const earlier = mayBeRepeated ? await once?.earlier({ timeout: leftMs(), signal }) : undefined;
+      const earlier =
+        mayBeRepeated && once !== undefined ? await own(once.earlier({ timeout: leftMs(), signal })) : undefined;
       if (earlier !== undefined) return earlier;
       const isRefused = isWriting && isRingraftError(error, 'CONFLICT') && error.happened === 'no';
-      if (!isRefused || systemClock.nowMs() + conflictBackoff.delayMs(retries) >= deadlineMs) throw error;
+      if (!isRefused || systemClock.nowMs() + conflictBackoff.delayMs(retries) >= deadline.atMs) throw error;
     }
     await pause(systemClock, conflictBackoff.fullJitterMs(systemRandom, retries));
   }

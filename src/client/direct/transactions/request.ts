@@ -208,3 +208,12 @@ export function errorOfOutcome(work: TransactionWork | undefined, outcome: Opera
   const message = `${which}: ${refusalWords(code) ?? codeOf(code)}; nothing was changed`;
   return new RingraftError(code === okCode ? 'BAD_REQUEST' : (codeOf(code) ?? 'BAD_REQUEST'), message);
 }
+
+/**
+ * A request for the receipt that an earlier attempt under the same request id has stored at this key. Its comparison always
+ * fails, so it commits and records nothing itself.
+ */
+export const receiptProbe = (home: Pick<TransactionReceipt, 'bucket' | 'key'>): TransactionRequest => ({
+  if: [{ ...home, is: '<', revision: 0 }],
+  receipt: { ...home, value: emptyBytes },
+});

@@ -22,6 +22,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import { transactionOptions } from '../accepted-options.js';
 import { type BucketNames, isGone } from '../bucket-names.js';
+import { CallDeadline } from '../call-deadline.js';
 import { type LevelWait, lacksLevel } from '../feature-gates.js';
 import { identityOf, readOperation } from '../operation-builder.js';
 import { contentionBackoff } from '../retry-policy.js';
@@ -84,6 +85,7 @@ export class Transactions {
     const { requestId } = given;
     const timeoutMs = given.timeoutMs ?? this.parts.timeoutMs;
     checkTransaction(request, requestId);
+    const deadline = new CallDeadline(this.parts.clock, timeoutMs);
     if (!this.supports('transactions')) await this.untilKnown('for transactions', 'transactions', timeoutMs);
     if (!this.supports('keptTtls') && (request.do?.some(keepsTtl) || request.else?.some(keepsTtl))) {
       await this.untilKnown('for keepTtl', 'keptTtls', timeoutMs);
@@ -103,7 +105,7 @@ export class Transactions {
       for (const one of buckets.values()) this.parts.buckets.checkHistory(one);
       const bucketOf: BucketOf = (name = bucket) => buckets.get(name) as MapBucket;
       return resultOf(
-        await this.runIn(bucketOf, request, { requestId, timeoutMs, maxJsonBytes, scoped }),
+        await this.runIn(bucketOf, request, { requestId, timeoutMs, maxJsonBytes, scoped }).catch(deadline.rethrow),
         request,
         bucket,
       );

@@ -1,7 +1,14 @@
 /** The context passed to every command: the resolved global options and the connection to the cluster. */
 import { existsSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { type Clock, isRingraftError, pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
+import {
+  type Clock,
+  isRingraftError,
+  pauseUnlessAborted,
+  RingraftError,
+  systemClock,
+  withAdviceIfDenied,
+} from '../../../base/index.js';
 import { decodeText, type Encoding, parseDuration } from '../../../base/text/index.js';
 import type {
   ChangePage,
@@ -283,8 +290,7 @@ export class Context {
       return this.client;
     } catch (error) {
       if (!this.isNoAdministrator(error)) throw error;
-      const message = `${error.message}; this needs an administrator's login, such as -c admin.config.json`;
-      throw new RingraftError('DENIED', message, { fields: error.fields, cause: error });
+      throw withAdviceIfDenied(error, "this needs an administrator's login, such as -c admin.config.json");
     }
   }
 

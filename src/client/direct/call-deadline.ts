@@ -1,0 +1,31 @@
+/** The deadline of a call that consists of several requests, each of which gets the time that is left. */
+import { type Clock, isRingraftError, isTransientCode, RingraftError } from '../../base/index.js';
+
+/** How the error of a request names the time that it had. */
+const namedTime = /\b(within|gave up after|not connected to NATS for) [\d.]+ ms\b/;
+/** A node gives up shortly before the deadline, so that its error still reaches the client. */
+const usedUpShare = 0.75;
+
+export class CallDeadline {
+  private readonly beganMs: number;
+  readonly atMs: number;
+
+  constructor(
+    private readonly clock: Pick<Clock, 'nowMs'>,
+    private readonly timeoutMs: number,
+  ) {
+    this.beganMs = clock.nowMs();
+    this.atMs = this.beganMs + timeoutMs;
+  }
+
+  /** At least 1, because a request refuses a timeout of 0. */
+  readonly leftMs = (): number => Math.max(1, Math.round(this.atMs - this.clock.nowMs()));
+
+  /** Throws the error of a request. If the call's time is used up, it names the call's timeout instead of the request's share. */
+  readonly rethrow = (error: unknown): never => {
+    const isUsedUp = this.clock.nowMs() - this.beganMs >= usedUpShare * this.timeoutMs;
+    if (!isUsedUp || !isRingraftError(error) || !isTransientCode(error.code)) throw error;
+    const message = error.message.replace(namedTime, `$1 ${Math.round(this.timeoutMs)} ms`);
+    throw message === error.message ? error : new RingraftError(error.code, message, error);
+  };
+}

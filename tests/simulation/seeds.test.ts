@@ -22,9 +22,9 @@ const samples: readonly (readonly [flags: readonly string[], seeds: number, cove
   [['--cluster'], 2, { 'changes of the map': some(({ mapChanges }) => mapChanges) }],
   [['--splits'], 1, { splits: some(({ splits }) => splits) }],
   [
-    ['--store', '--on', 'lock', '--off', 'bulk,mirror'],
+    ['--store', '--on', 'lock,cross-bucket,size', '--off', 'bulk,mirror'],
     2,
-    { 'features that met': some(({ pairs = [] }) => pairs.length) },
+    { 'features that met': some(({ pairs = [] }) => Number(pairs.includes('cross-bucket + size'))) },
   ],
   [
     ['--store', '--on', 'ordered,watch,history', '--off', 'bulk,mirror,burst,upgrade'],

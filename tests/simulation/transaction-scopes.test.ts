@@ -5,17 +5,14 @@
  * generated permissions deny.
  */
 import test from '#ava';
-import { nodeId, pause, RingraftError, randomBetween } from '../../src/base/index.js';
+import { nodeId, pause, type RingraftError, randomBetween } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import { Bucket } from '../../src/client/sdk/bucket.js';
 import { json, type Transacting, text } from '../../src/client/sdk/index.js';
 import { transact } from '../../src/client/sdk/transact.js';
 import { startService } from '../../src/node/api/index.js';
-import type { Bus } from '../../src/protocol/transport/index.js';
-import { parseGrant } from '../../src/tools/security/grants.js';
-import { applicationPermissions } from '../../src/tools/security/permissions.js';
-import { matches } from '../support/subjects.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
+import { logIn } from './login.js';
 
 const timeoutMs = 20_000;
 const oneNode = { founders: 1, replication: 1, shards: 4, seeds: [1] };
@@ -48,20 +45,8 @@ function asker(s: ClusterScenario): (subject: string, body: object) => Promise<o
 function applicationOf(s: ClusterScenario, ...grants: string[]) {
   const { clock } = s.client.life;
   const bus = s.cluster.network.connect(`application ${grants}`, s.client.life);
-  const roots = { cluster: 'sim', subjectPrefix: 'kv' };
-  const allowed = applicationPermissions({ name: 'x', grants: grants.map(parseGrant) }, roots).publish;
-  const listeners: Parameters<Bus['onError']>[0][] = [];
   const denied: string[] = [];
-  const publish = bus.publish.bind(bus);
-  Object.assign(bus, {
-    onError: (listener) => void listeners.push(listener),
-    publish: (lane, subject, ...rest) => {
-      if (allowed.some((one) => matches(one.split('.'), subject.split('.')))) return publish(lane, subject, ...rest);
-      denied.push(subject);
-      const error = new RingraftError('DENIED', 'not permitted', { fields: { subject } });
-      clock.after(1, () => listeners.map((listener) => listener(lane, error)));
-    },
-  } satisfies Record<'onError', (listener: (typeof listeners)[number]) => void> & Pick<Bus, 'publish'>);
+  logIn(bus, clock, grants, (subject) => denied.push(subject));
   const random = s.world.fork();
   const keys = connectRequests(bus, { prefix: 'kv', clock, random, timeoutMs });
   const parts = { keys, watcher: undefined as never, timeoutMs, keyCodec: text, valueCodec: json<number>() };

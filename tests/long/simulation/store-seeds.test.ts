@@ -53,7 +53,11 @@ const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Fe
     'holder-ignores-its-key': [['lock'], ['lock']],
     'history-fills-quota': [['history', 'quota'], ['liveness']],
     'kept-ttl-restarts': [['ttl'], ['write']],
-    'filter-is-prefix': [['watch'], ['scan', 'watch']],
+    'filter-is-prefix': [
+      ['filter', 'watch'],
+      ['scan', 'watch'],
+    ],
+    'scope-not-stored': [['cross-bucket'], ['login']],
     'drop-takes-revision': [
       ['ordered', 'ttl'],
       ['sequence', 'revision index'],

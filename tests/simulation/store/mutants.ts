@@ -3,6 +3,7 @@
  * `../mutants.ts`.
  */
 
+import { Coordinator } from '../../../src/client/direct/transactions/coordinator.js';
 import { KeptLease } from '../../../src/client/locks/index.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { LedBucket } from '../../../src/node/multiraft/quotas/led-bucket.js';
@@ -40,6 +41,14 @@ function filterIsPrefix(): void {
   WildcardFilter.prototype.matches = () => true;
 }
 
+/** The outcome of a transaction over several buckets is stored without its scope. */
+function scopeNotStored(): void {
+  const { run } = Coordinator.prototype;
+  Coordinator.prototype.run = function (this: Coordinator, { scope: _scope, ...transaction }, ...rest) {
+    return run.call(this, transaction, ...rest);
+  };
+}
+
 export const storeMutants = {
   ...leaseMeetingMutants,
   ...mirrorMutants,
@@ -52,6 +61,7 @@ export const storeMutants = {
   'history-fills-quota': historyFillsQuota,
   'kept-ttl-restarts': keptTtlRestarts,
   'filter-is-prefix': filterIsPrefix,
+  'scope-not-stored': scopeNotStored,
 } as const;
 
 export const isStoreMutant = (name: string): boolean => Object.hasOwn(storeMutants, name);

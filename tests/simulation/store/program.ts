@@ -6,6 +6,7 @@ import { type Clock, isRingraftError, pause, type Random, randomBetween } from '
 import { connectRequests, Watcher } from '../../../src/client/api/index.js';
 import { connectClient, type KeyClient } from '../../../src/client/direct/index.js';
 import { Life } from '../life.js';
+import { logIn } from '../login.js';
 import { clusterName, subjectPrefix } from './node-services.js';
 import type { Site } from './site.js';
 
@@ -32,10 +33,12 @@ export class Program {
     this.watcher = new Watcher({ bus, clock, random, keys, prefix: async () => subjectPrefix });
   }
 
-  static async start(site: Site, name: string, isDirect: boolean): Promise<Program> {
+  /** With `grants`, an application has a login that allows only those. */
+  static async start(site: Site, name: string, isDirect: boolean, grants?: readonly string[]): Promise<Program> {
     const { world, network } = site;
     const life = new Life(name, world, { rate: 1, wallOffsetMs: 0 });
     const bus = network.connect(name, life);
+    if (grants !== undefined) logIn(bus, life.clock, grants);
     if (!site.clients.includes(name)) site.clients.push(name);
     const options = { clock: life.clock, random: world.fork(), timeoutMs: world.pick([1000, 3000]) };
     for (;;) {

@@ -5,6 +5,7 @@ import { filters, hotKey, memberKeys, pairKeys } from './keys.js';
 import type { Program } from './program.js';
 import { Call, listed, mayHaveExpired, wrongListing, wrongValue } from './reads.js';
 import { fieldOf, type Run } from './run.js';
+import { measure } from './sizes.js';
 import { type BucketTruth, describe, shown } from './truth.js';
 
 /**
@@ -29,7 +30,9 @@ export class ReadLoad {
 
   step(bucket: string): Promise<void> {
     const { run, program } = this;
-    const kinds = [this.get, this.get, this.get, this.scan, this.filter];
+    const kinds = [this.get, this.get, this.get, this.scan];
+    if (run.has('filter')) kinds.push(this.filter);
+    if (run.has('size') && program.isDirect) kinds.push((call) => measure(run, program, call));
     if (run.has('history')) kinds.push(this.history);
     if (run.has('index')) kinds.push(this.find);
     if (run.has('unique')) kinds.push(this.members);
@@ -58,6 +61,7 @@ export class ReadLoad {
     const { patterns, selected } = this.program.pick(filters);
     const found = await listed(this.program.keys.scan(call.bucket, { filter: patterns }));
     call.judge('scan', (moment) => wrongListing(moment, found, (key) => selected.test(key)));
+    if (found.size > 0) this.run.effects.note('filter', call.bucket);
   }
 
   async find(call: Call): Promise<void> {

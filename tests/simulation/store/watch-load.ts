@@ -41,7 +41,8 @@ export class WatchLoad {
     readonly bucket: string,
   ) {
     this.prefix = program.pick(['', '', 'k', 'hot-1']);
-    this.filter = this.prefix === '' && program.between(0, 1) === 0 ? program.pick(filters) : undefined;
+    const isFiltered = run.has('filter') && this.prefix === '' && program.between(0, 2) > 0;
+    this.filter = isFiltered ? program.pick(filters) : undefined;
     this.order = new WatchOrder(this.selects);
     void program.repeat(
       () => !this.isStopped,

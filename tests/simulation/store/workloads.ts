@@ -1,9 +1,10 @@
 /**
  * The client processes of a run and their workloads. Two at each site survive the whole run; a third keeps crashing and
- * pausing.
+ * pausing. Two more applications at the first site may run transactions over both buckets.
  */
 import { pause } from '../../../src/base/index.js';
 import type { AtRest } from './at-rest.js';
+import { CrossBucketLoad, logins } from './cross-bucket-load.js';
 import { LeaseLoad } from './lease-load.js';
 import { OrderedLoad } from './ordered-load.js';
 import { expected, Program } from './program.js';
@@ -62,7 +63,24 @@ export class Workloads {
       this.launch(site, 'direct', true, (program) => this.survive(program));
       this.launch(site, 'app', false, (program) => this.survive(program));
       this.launchMortal(site);
+      if (site.source === undefined && this.run.has('cross-bucket')) this.launchLogins(site);
     }
+  }
+
+  private launchLogins(site: Site): void {
+    const { run } = this;
+    const load = new CrossBucketLoad(run, this.writes);
+    for (const name of ['login-1', 'login-2']) {
+      Program.start(site, `${site.name}-${name}`, false, run.world.pick(logins))
+        .then((program) => this.loop(program, 2 * this.thinkMs, () => load.step(program)))
+        .catch((error: unknown) => run.world.fail(error));
+    }
+  }
+
+  private loop(program: Program, thinkMs: number, step: () => Promise<void>): void {
+    this.busy.push(program);
+    const goesOn = (): boolean => this.run.isLoaded;
+    void program.repeat(goesOn, thinkMs, step).then(() => this.busy.splice(this.busy.indexOf(program), 1));
   }
 
   private launch(site: Site, role: string, isDirect: boolean, then: (program: Program) => void): void {
@@ -105,10 +123,7 @@ export class Workloads {
     const goesOn = (): boolean => run.isLoaded;
     // Prefer the first bucket, so that most features interact there.
     const bucket = (): string => program.pick(['a', ...run.bucketsAt(site)]);
-    const loop = (thinkMs: number, step: () => Promise<void>): void => {
-      this.busy.push(program);
-      void program.repeat(goesOn, thinkMs, step).then(() => this.busy.splice(this.busy.indexOf(program), 1));
-    };
+    const loop = (thinkMs: number, step: () => Promise<void>): void => this.loop(program, thinkMs, step);
     const reads = new ReadLoad(run, program);
     const thinkMs = site.source === undefined ? this.thinkMs : 2 * this.thinkMs;
     loop(thinkMs, () => this.writes.step(program, bucket()));

@@ -3,7 +3,7 @@
  *
  * 1. An acknowledged write was applied once, with the revision that the client got. A refused write is never applied.
  * 2. A conditional write was applied right after the revision that it named.
- * 3. A transaction is atomic.
+ * 3. A transaction is atomic, also over several buckets.
  * 4. A repeated request id gets its first response, for as long as nodes remember it.
  * 5. A key has the TTL of its write, or else that of its bucket. With `keepTtl`, an existing key keeps its expiry time.
  * 6. In an ordered bucket, a write gets a higher revision than every write that was committed before its request.
@@ -28,16 +28,20 @@ type Write = {
   /** The revision that the first key must have had. */
   readonly ifRevision?: number | undefined;
   readonly keepTtl?: boolean | undefined;
-  times?: 0 | 1;
+  times?: 0 | 1 | undefined;
   /**
    * A refusal proves nothing about these buckets: the request may have reached them before it went on to their
    * successor.
    */
-  lost?: readonly BucketTruth[];
+  lost?: readonly BucketTruth[] | undefined;
   /** The bucket that had the name at the response. */
   successor?: BucketTruth | undefined;
   /** For a write with a request id: the site's number of timelines when it was first sent. */
   readonly timelines?: number;
+  /** In a transaction over several buckets: its write in the bucket that stores the request id, if that is another. */
+  first?: Write;
+  /** Whether that bucket was replaced before the last attempt ended. A retry is then a new transaction. */
+  hasLostId?: boolean;
 };
 
 /** A request that any client may repeat. */
@@ -82,6 +86,16 @@ function wrongKeptTtl({ site, truth }: Moment, { values, keepTtl }: Write): stri
   return undefined;
 }
 
+function wrongHalves({ truth }: Moment, write: Write): string | undefined {
+  const { first } = write;
+  const firstTruth = first?.call.era?.truth;
+  if (first === undefined || firstTruth === undefined) return undefined;
+  const isApplied = (where: BucketTruth, { values }: Write): boolean =>
+    [...values].every(([key, value]) => timesApplied(where, key, value) > 0);
+  if (isApplied(truth, write) === isApplied(firstTruth, first)) return undefined;
+  return `the transaction of ${[...write.values.values()].map(shown)} was applied in only one of its buckets`;
+}
+
 /** The TTL runs from the stamp of the log entry, which is between the request and the response. */
 function wrongExpiry(
   { site, truth, fromMs }: Moment,
@@ -124,28 +138,41 @@ export class WriteLoad {
     }
   }
 
-  /** `send` resolves with whether the values were written. */
-  private async track({ isDirect }: Program, write: Write, send: () => Promise<boolean>): Promise<void> {
-    const { site, bucket } = write.call;
-    const reachable = site.eras.reachable(bucket);
-    this.writes.push(write);
+  /** `writes` are those of one request, one per bucket. `send` resolves with whether the values were written. */
+  async track({ isDirect }: Program, writes: readonly Write[], send: () => Promise<boolean>): Promise<void> {
+    const reachable = writes.map(({ call }) => call.site.eras.reachable(call.bucket));
+    const [first, ...others] = writes as readonly [Write, ...Write[]];
+    for (const write of others) write.first = first;
+    this.writes.push(...writes);
+    let times: Write['times'];
     try {
-      write.times = (await send()) ? 1 : 0;
+      times = (await send()) ? 1 : 0;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      if (error.happened === 'no') write.times = 0;
-      write.call.judge('write', ({ truth }) => wrongRefusal(error, truth));
+      if (error.happened === 'no') times = 0;
+      if (others.every(({ call: { era } }) => era !== undefined && wrongRefusal(error, era.truth) !== undefined))
+        first.call.judge('write', ({ truth }) => wrongRefusal(error, truth));
       throw error;
     } finally {
-      // An application names a bucket by its name alone, also when it repeats a request.
-      if (!isDirect) write.lost = reachable.filter((era) => !site.eras.isCurrent(era)).map(({ truth }) => truth);
-      write.successor = site.eras.of(bucket)?.truth;
+      for (const [at, write] of writes.entries()) {
+        const { site, bucket } = write.call;
+        write.times = times;
+        // An application names a bucket by its name alone, also when it repeats a request.
+        if (!isDirect) write.lost = reachable[at]?.filter((era) => !site.eras.isCurrent(era)).map(({ truth }) => truth);
+        write.successor = site.eras.of(bucket)?.truth;
+      }
+      this.noteAttempt(writes);
     }
+  }
+
+  /** Call whenever the request for these writes has ended. */
+  noteAttempt(writes: readonly Write[]): void {
+    for (const write of writes) if (write.first !== undefined) write.hasLostId = write.first.call.era === undefined;
   }
 
   put(program: Program, call: Call, key: string, value: string, options: WriteOptions = {}): Promise<void> {
     const { ifRevision, keepTtl } = options;
-    return this.track(program, { call, values: new Map([[key, value]]), ifRevision, keepTtl }, async () => {
+    return this.track(program, [{ call, values: new Map([[key, value]]), ifRevision, keepTtl }], async () => {
       const { revision } = await program.keys.put(call.bucket, key, value, options);
       call.judge('write', (moment) => {
         const { truth } = moment;
@@ -218,7 +245,7 @@ export class WriteLoad {
       if: revision === undefined ? [] : [{ key: left, revision }],
       do: [...[...values].map(([key, value]) => ({ op: 'put', key, value, keepTtl }) as const), ...elsewhere],
     };
-    await this.track(program, { call, values, ifRevision: revision, keepTtl }, async () => {
+    await this.track(program, [{ call, values, ifRevision: revision, keepTtl }], async () => {
       const requestId = `transaction ${shown(values.get(left))}`;
       const { succeeded } = await program.keys.transact(call.bucket, request, { requestId });
       if (succeeded) this.run.effects.note('transaction', call.bucket);
@@ -250,7 +277,7 @@ export class WriteLoad {
   }
 
   /** A clock that jumps ages request ids by up to 10 s with each entry. */
-  private isRemembered({ site, fromMs }: Call, laterMs: number): boolean {
+  isRemembered({ site, fromMs }: Call, laterMs: number): boolean {
     const jumpedMs = site.mayClocksJump ? 600_000 : 0;
     return site.world.nowMs + laterMs + jumpedMs < fromMs + this.run.rememberedMs;
   }
@@ -276,8 +303,8 @@ export class WriteLoad {
    * often.
    */
   judgeAtRest(): void {
-    for (const write of this.writes) {
-      const { call, values, times, lost = [], successor, timelines = Number.POSITIVE_INFINITY } = write;
+    for (const write of this.writes.filter(({ hasLostId }) => hasLostId !== true)) {
+      const { call, values, times, first, lost = [], successor, timelines = Number.POSITIVE_INFINITY } = write;
       const appliedIn = (truth: BucketTruth): readonly number[] =>
         [...values].map(([key, value]) => timesApplied(truth, key, value));
       const words = (applied: readonly number[]): string => {
@@ -287,7 +314,7 @@ export class WriteLoad {
       // Timelines share the settings of their common past.
       const isLost = (truth: BucketTruth): boolean =>
         truth !== successor && lost.some(({ settings }) => settings[0] === truth.settings[0]);
-      const check = values.size > 1 ? 'transaction' : 'write';
+      const check = values.size > 1 || first !== undefined ? 'transaction' : 'write';
       for (const [at, { buckets }] of call.site.timelines.entries()) {
         // A unique write has two steps. If the first is lost with its history, a repeat does not find the second.
         const most = (truth: BucketTruth): number =>
@@ -299,7 +326,7 @@ export class WriteLoad {
       call.judge(check, (moment) => {
         const applied = appliedIn(moment.truth);
         return applied.every((count) => count === (times ?? applied[0]))
-          ? (wrongCondition(moment, write) ?? wrongKeptTtl(moment, write))
+          ? (wrongCondition(moment, write) ?? wrongKeptTtl(moment, write) ?? wrongHalves(moment, write))
           : words(applied);
       });
     }

@@ -165,6 +165,13 @@ export function checkContents(t: Test, directory: string): void {
   const files = filesIn(join(directory, 'node_modules', 'ringraft'));
   const unwanted = files.filter((path) => /^tests\/|\.test\.|\.map$|cities|(?<!\.d)\.ts$/.test(path));
   t.same(unwanted, [], 'no tests, sources or data sets');
+  const readme = readFileSync(join(directory, 'node_modules', 'ringraft', 'README.md'), 'utf8');
+  const linked = [...readme.matchAll(/\]\(([^):#]+)[#)]/g)].map(([, path = '']) => path);
+  t.same(
+    linked.filter((path) => !files.includes(path)),
+    [],
+    'the pages that the README links to',
+  );
   const licences = [
     'LICENSE',
     'dist/bin/LICENSES.txt',

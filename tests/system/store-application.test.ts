@@ -283,6 +283,25 @@ t.test("kvctl's data commands print the same for an application with a key prefi
   });
 });
 
+t.test('kvctl describes a bucket to its application, and explains a bucket that is denied', async (t) => {
+  const as = async (user: string, line: string) => {
+    const { code, stdout, stderr } = await kvctl(['-c', configOf(user), '-t', '60s', ...line.split(' ')]);
+    return { code, stdout: stdout.toString(), stderr };
+  };
+  await as('app-till', 'put -b stock chairs 12');
+  const [own, whole] = await Promise.all(
+    ['app-till', 'admin'].map(async (user) => JSON.parse((await as(user, 'bucket info stock -o json')).stdout)),
+  );
+  t.ok(own.size.keys > 0);
+  t.same(own, { cluster: whole.cluster, bucket: whole.bucket, size: { ...whole.size, isCurrentOnly: true } });
+  t.match(await as('app-till', 'bucket info sales'), { code: 0, stdout: /\nkeys +\d+\nsize .*current values/ });
+  t.match(await as('app-till', 'bucket info carts'), { code: 7, stderr: '`kvctl count -b carts PREFIX`' });
+  for (const line of ['get k -b stok', 'put k v -b stok', 'keys -b stok', 'watch -b stok', 'bucket info stok']) {
+    const stderr = 'DENIED: bucket "stok" does not exist, or this login has no rights to it';
+    t.match(await as('app-till', line), { code: 7, stderr }, line);
+  }
+});
+
 t.test('a bucket has the kind that was chosen, and the way to another kind is named', async (t) => {
   t.match(JSON.parse(await cluster.output('bucket', 'info', 'sales', '-o', 'json')), { bucket: { ordered: true } });
   for (const more of [[], ['--if-missing']]) {

@@ -3,7 +3,7 @@
  * transferred, and the nodes read no large one. Like every scan, it is not a snapshot.
  */
 import { type Clock, isRingraftError } from '../../base/index.js';
-import { type RingraftClient, type ScanOptions, timeLeft, withSizes } from '../direct/index.js';
+import { type RingraftClient, type ScanItem, type ScanOptions, timeLeft, withSizes } from '../direct/index.js';
 
 export type BucketSize = {
   /** The number of keys that a scan lists. Deleted and expired keys do not count. */
@@ -17,6 +17,8 @@ export type BucketSize = {
   readonly isComplete: boolean;
   /** The error that ended the scan, if one did before any limit was reached. */
   readonly problem?: string;
+  /** Present if `bytes` covers only the keys and their current values. */
+  readonly isCurrentOnly?: true;
 };
 
 export type SizeLimits = {
@@ -26,31 +28,46 @@ export type SizeLimits = {
   readonly maxKeys?: number;
 };
 
+type Scanning = Pick<RingraftClient, 'scan'>;
+
 const endsEarly = ['TIMEOUT', 'NO_LEADER', 'NO_QUORUM', 'UNREACHABLE', 'BUSY', 'CORRUPT'] as const;
 
 /**
  * Resolves with lower bounds if a limit is reached or a shard cannot be read. A shard without a leader is read from any
  * replica. Rejects with NOT_FOUND if the bucket does not exist.
  */
-export async function measureBucket(
-  client: Pick<RingraftClient, 'scan'>,
+export function measureBucket(client: Scanning, bucket: string, limits: SizeLimits): Promise<BucketSize> {
+  return measure(client, bucket, limits, { keysOnly: true, [withSizes]: true }, (item) => item.valueBytes);
+}
+
+/** Like `measureBucket`, for an application. The public subjects report no sizes, so this reads the values. */
+export async function measureCurrentValues(client: Scanning, bucket: string, limits: SizeLimits): Promise<BucketSize> {
+  const bytesOf = ({ value, siblings = [value] }: ScanItem): number =>
+    siblings.reduce((sum, { length }) => sum + length, 0);
+  return { ...(await measure(client, bucket, limits, {}, bytesOf)), isCurrentOnly: true };
+}
+
+async function measure(
+  client: Scanning,
   bucket: string,
   { clock, timeoutMs, maxKeys }: SizeLimits,
+  wanted: ScanOptions,
+  valueBytesOf: (item: ScanItem) => number | undefined,
 ): Promise<BucketSize> {
   const deadlineMs = clock.nowMs() + timeoutMs;
   const options: ScanOptions = {
-    ...{ keysOnly: true, available: true, timeoutMs },
+    ...{ ...wanted, available: true, timeoutMs },
     ...(maxKeys !== undefined && { limit: maxKeys + 1 }),
-    [withSizes]: true,
     [timeLeft]: () => deadlineMs - clock.nowMs(),
   };
   let keys = 0;
   let bytes: number | null = 0;
   try {
-    for await (const { key, valueBytes } of client.scan(bucket, options)) {
+    for await (const item of client.scan(bucket, options)) {
       if (keys === maxKeys) return { keys, bytes, isComplete: false };
       keys++;
-      bytes = bytes === null || valueBytes === undefined ? null : bytes + key.length + valueBytes;
+      const valueBytes = valueBytesOf(item);
+      bytes = bytes === null || valueBytes === undefined ? null : bytes + item.key.length + valueBytes;
     }
     return { keys, bytes, isComplete: true };
   } catch (error) {

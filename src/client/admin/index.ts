@@ -1,6 +1,6 @@
 export type { RequestedBucketSettings } from '../../protocol/wire/index.js';
 export { BackupReporter } from './backup-reporter.js';
-export { type BucketSize, measureBucket } from './bucket-size.js';
+export { type BucketSize, measureBucket, measureCurrentValues } from './bucket-size.js';
 export { fetchBucket, fetchBuckets, runBucketCommand, type ShownBucket, shownBucket } from './buckets.js';
 export { fetchLeases } from './leases.js';
 export {

@@ -5,7 +5,7 @@
 import { isRingraftError, pause, RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import type { NodeStatus } from '../../protocol/wire/index.js';
+import { mapSubject, type NodeStatus } from '../../protocol/wire/index.js';
 import { mapWithLeaders } from '../health/index.js';
 import { logPathOf, logTail } from './paths.js';
 import { statOf } from './process-facts.js';
@@ -24,6 +24,8 @@ const workTicks = 200;
 type Found = {
   /** Human-readable reasons why the cluster is not ready. Empty if it is. */
   readonly missing: readonly string[];
+  /** The error behind `missing`, which is of interest only if the cluster never becomes ready. */
+  readonly failure?: string;
   /** Progress counters. An increase in any of them restarts the timeout. */
   readonly marks: Readonly<Record<string, number>>;
   /** The status of every node, once the cluster is ready. */
@@ -91,7 +93,8 @@ async function look(state: LocalState, connect: Connect): Promise<Found> {
     }
   } catch (error) {
     if (!isRingraftError(error)) throw error;
-    return { missing: [error.message], marks };
+    const isStarting = error.code === 'UNREACHABLE' && error.fields.subject === mapSubject(state.cluster);
+    return { missing: [isStarting ? 'the nodes are starting' : error.message], failure: error.message, marks };
   }
 }
 
@@ -120,7 +123,7 @@ export async function untilReady(
     if (broker !== undefined && !state.brokers.some((each) => processes.isRunning(each))) {
       throw stopped(stateDirectory, broker.name, broker.name);
     }
-    const { missing, marks, statuses } = await look(state, connect);
+    const { missing, failure, marks, statuses } = await look(state, connect);
     if (statuses !== undefined) return statuses;
     const text = missing.join('; ');
     say(text);
@@ -130,7 +133,7 @@ export async function untilReady(
       progressMs = clock.nowMs();
     }
     if (clock.nowMs() - progressMs < stallTimeoutMs) continue;
-    const message = `the cluster is not ready, and nothing has changed for ${stallTimeoutMs / 1000} s: ${text}`;
+    const message = `the cluster is not ready, and nothing has changed for ${stallTimeoutMs / 1000} s: ${failure ?? text}`;
     throw new RingraftError('UNREACHABLE', message);
   }
 }

@@ -1,6 +1,7 @@
 /** Turns the failure of a command into an error message and an exit code. */
 import { isRingraftError, messageOf } from '../../../base/index.js';
 import { exitCodeOf, exitCodes, type Io, inLines, json } from '../../terminal/index.js';
+import { withExplainedDenial } from './denials.js';
 
 export class UsageError extends Error {}
 
@@ -38,13 +39,14 @@ function systemRefusal(error: unknown): string | undefined {
 export function reportFailure(error: unknown, io: Io, wantsJson: boolean): number {
   if (io.signal.aborted) return exitCodes.interrupted;
   if (isRingraftError(error)) {
-    const { code, happened, message } = error;
+    const { code, happened } = error;
+    const message = code === 'DENIED' ? withExplainedDenial(error.message) : error.message;
     // With `isPartlyStored`, the failed step of an import certainly had no effect; `happened` is `unknown` only because
     // of the import's earlier writes.
     const effect = error.fields.isPartlyStored === true ? 'what was stored stays' : 'it may have happened, or may yet';
     const outcome = happened === 'unknown' ? ` (${effect})` : '';
     if (wantsJson) io.err.write(json({ error: { code, message, happened } }));
-    else io.err.write(`kvctl: ${code}: ${inLines(message)}${outcome}${adviceFor(message)}\n`);
+    else io.err.write(`kvctl: ${code}: ${inLines(message)}${outcome}${adviceFor(error.message)}\n`);
     return exitCodeOf(error);
   }
   if (error instanceof UsageError || (error as Error).name === 'YError') {

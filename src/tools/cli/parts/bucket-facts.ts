@@ -9,6 +9,9 @@ export type BucketFacts = {
   readonly areLocksHeld: boolean;
 };
 
+export const undescribed = (): RingraftError =>
+  new RingraftError('CONFIG', 'a node of release 0.2 cannot describe a bucket to an application: use an administrator');
+
 /** `key` is a key or key prefix that the command uses. An application that is limited to some keys must name one. */
 export async function bucketFacts(context: Context, name: string, key: Buffer = emptyBytes): Promise<BucketFacts> {
   const application = await context.connectApplication();
@@ -17,9 +20,6 @@ export async function bucketFacts(context: Context, name: string, key: Buffer = 
     return { bucket: liveBucket(map.buckets, name), areLocksHeld: areLocksHeld(map, context.clock.wallMs()) };
   }
   const description = await application.describe(name, context.signal, key);
-  if (description === undefined) {
-    const message = 'a node of release 0.2 cannot describe a bucket to an application: use an administrator';
-    throw new RingraftError('CONFIG', message);
-  }
+  if (description === undefined) throw undescribed();
   return { bucket: description.bucket, areLocksHeld: description.areLocksHeld === true };
 }

@@ -17,13 +17,16 @@ export type BucketDetails = {
   readonly indexes?: readonly IndexProgress[];
   /** The usage of the quota. */
   readonly used?: UsedOfBucket | undefined;
+  /** The source of a mirror, for a `bucket` that lacks its mirror settings. */
+  readonly mirrorOf?: string | undefined;
 };
 
+/** `epoch` is undefined for an application, which cannot read the cluster map. */
 export async function show(
   context: Context,
   bucket: MapBucket,
-  epoch: number,
-  { size, replicas, indexes, used }: BucketDetails = {},
+  epoch: number | undefined,
+  { size, replicas, indexes, used, mirrorOf }: BucketDetails = {},
 ): Promise<void> {
   const { io, args, cluster } = context;
   const kind = bucket.merging === undefined ? 'led' : 'leaderless';
@@ -31,6 +34,7 @@ export async function show(
   const indexLines = indexes?.map(indexLine) ?? (bucket.indexes ?? []).map(({ name, on }) => `${name} over ${on}`);
   const rows = [
     ...bucketLines(bucket),
+    ...(mirrorOf === undefined ? [] : [['mirror of', mirrorOf] as const]),
     ...(size === undefined ? [] : sizeLines(size)),
     ...(used === undefined ? [] : [['used', usedLine(used)] as const]),
     ...indexLines.map((line, at) => [at === 0 ? 'indexes' : '', line] as const),
@@ -42,6 +46,7 @@ export async function show(
     cluster,
     epoch,
     bucket: indexes === undefined || indexes.length === 0 ? shown : { ...shown, indexes },
+    ...(mirrorOf === undefined ? {} : { mirrorOf }),
     ...(size === undefined ? {} : { size }),
     ...(used === undefined ? {} : { used }),
     ...(replicas === undefined ? {} : { replicas }),
@@ -49,13 +54,20 @@ export async function show(
   await write(io.out, args.output === 'json' ? json(data) : lines.join(''));
 }
 
-function sizeLines({ keys, bytes, isComplete, problem }: BucketSize): readonly (readonly [string, string])[] {
+function sizeLines({
+  keys,
+  bytes,
+  isComplete,
+  problem,
+  isCurrentOnly,
+}: BucketSize): readonly (readonly [string, string])[] {
   if (problem !== undefined && keys === 0) return [['keys', `unknown: ${problem}`]];
   const bound = isComplete ? '' : 'at least ';
   const reason = isComplete ? '' : ` (${problem ?? 'a longer --timeout counts all'})`;
+  const scope = isCurrentOnly ? ' (keys and current values)' : '';
   return [
     ['keys', `${bound}${formatCount(keys)}${reason}`],
-    ['size', bytes === null ? 'unknown until all nodes are upgraded' : `${bound}${formatBytes(bytes)}`],
+    ['size', bytes === null ? 'unknown until all nodes are upgraded' : `${bound}${formatBytes(bytes)}${scope}`],
   ];
 }
 

@@ -1,11 +1,12 @@
 /** kvctl bucket info: shows a bucket's settings and size, the build progress of its indexes, and whether its replicas match. */
-import { RingraftError } from '../../../../base/index.js';
-import { measureBucket } from '../../../../client/admin/index.js';
+import { isRingraftError, RingraftError } from '../../../../base/index.js';
+import { measureBucket, measureCurrentValues } from '../../../../client/admin/index.js';
 import { type ClusterMap, liveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
 import { bucketUsageOf, fetchComparisons, indexProgress, replicasOfBucket, survey } from '../../../health/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';
-import type { Context } from '../../frame/context.js';
+import type { ApplicationConnection, Context } from '../../frame/context.js';
+import { undescribed } from '../../parts/bucket-facts.js';
 import { nameArgument } from '../../parts/bucket-settings.js';
 import { type BucketDetails, show } from '../../parts/buckets.js';
 import { readableMap } from '../../parts/without-majority.js';
@@ -33,19 +34,42 @@ async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Pro
   };
 }
 
+const noBucket = ({ cluster }: Context, name: string): RingraftError =>
+  new RingraftError('NOT_FOUND', `cluster ${cluster} has no bucket ${JSON.stringify(name)}`);
+
+/** An application learns the settings and the size. Quota usage, index progress and replicas are in the nodes' statuses. */
+async function showToApplication(context: Context, application: ApplicationConnection, name: string): Promise<void> {
+  const description = await application.describe(name, context.signal).catch((cause: unknown) => {
+    if (!isRingraftError(cause, 'DENIED')) throw cause;
+    const advice = `a login that is limited to a key prefix can count its keys with \`kvctl count -b ${name} PREFIX\``;
+    throw new RingraftError('DENIED', `${cause.message}; ${advice}`, { fields: cause.fields, cause });
+  });
+  if (description === undefined) throw undescribed();
+  const { bucket, follows } = description;
+  if (bucket === undefined) throw noBucket(context, name);
+  const size = await measureCurrentValues(application.keys, name, {
+    clock: context.clock,
+    timeoutMs: context.timeoutMs,
+  });
+  await show(context, bucket, undefined, { size, mirrorOf: follows?.from });
+}
+
 export const info: Command = {
   command: 'info <name>',
   describe: 'Show the details of a bucket: settings, number of keys, size, indexes, and whether its replicas match',
   builder: (parser) =>
     nameArgument(parser).example('$0 bucket info sessions', 'show its settings, number of keys and size'),
   async run(context, args) {
-    const client = await context.connect();
     const name = text(args, 'name');
+    const application = await context.connectApplication();
+    if (application !== undefined) {
+      await showToApplication(context, application, name);
+      return exitCodes.ok;
+    }
+    const client = await context.connect();
     const map = await readableMap(context, client);
     const bucket = liveBucket(map.buckets, name);
-    if (bucket === undefined) {
-      throw new RingraftError('NOT_FOUND', `cluster ${context.cluster} has no bucket ${JSON.stringify(name)}`);
-    }
+    if (bucket === undefined) throw noBucket(context, name);
     await show(context, bucket, map.epoch, await lookAt(context, map, bucket));
     return exitCodes.ok;
   },

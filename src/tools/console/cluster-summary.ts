@@ -12,7 +12,7 @@ import type {
   MapNode,
   MoveView,
 } from '../../protocol/wire/index.js';
-import type { Availability, SurveyedNode } from '../health/index.js';
+import type { Availability, ClusterFinding, SurveyedNode } from '../health/index.js';
 import {
   judgeAvailability,
   judgeBackup,
@@ -126,13 +126,23 @@ const moveNews = ({ shardId, from, to, phase, progress }: MoveView, { shards }: 
   part: progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex)),
 });
 
+/**
+ * The manager also reports an absent node as text, with the outlook for its replicas. The verdict and `nodeUnwell` say the
+ * same, except for the time until the replicas move.
+ */
+const repeatsVerdict = (finding: ClusterFinding, silent: readonly NodeId[]): boolean =>
+  finding.type === 'reported' &&
+  silent.some((id) => finding.text.startsWith(`${id} is `)) &&
+  !finding.text.includes('are moved elsewhere in');
+
 function findingsOf(seen: Seen, leaders: readonly (NodeId | null)[], words: FormatFinding): readonly Finding[] {
   const { map, nodes, view, wallMs } = seen;
   const unled = shardsWithoutLeader(map, leaders);
   const silent = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
   const recovery = [...judgeMajorities(map, leaders, silent), ...judgeRecovery(map, wallMs)];
   const backup = judgeBackup(lastBackupOf(nodes.map(({ status }) => status)));
-  const found = [...(view === undefined ? [] : judgeCluster(view, unled)), ...judgeNodes(nodes, view), ...backup];
+  const ofManager = view === undefined ? [] : judgeCluster(view, unled);
+  const found = [...ofManager.filter((one) => !repeatsVerdict(one, silent)), ...judgeNodes(nodes, view), ...backup];
   const told = [...recovery, ...found].map((one): Finding => ({ severity: one.severity, text: words(one) }));
   if (view === undefined) told.unshift({ severity: 'problem', text: 'nobody manages the cluster at the moment' });
   // Remove duplicates, because several checks may report the same finding.

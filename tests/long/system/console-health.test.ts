@@ -37,7 +37,20 @@ async function test(): Promise<void> {
     'Degraded: n3 is down. Reads and writes work; one more failure would stop 2 shards and the system shard. ' +
       'There is no spare node to replace n3.',
   );
-  t.notMatch(await page.getByRole('main').innerText(), /moved elsewhere|being replaced/);
+  t.notMatch(await page.getByRole('main').innerText(), /moved elsewhere|being replaced|no spare node for/);
+  t.equal(await page.locator('.slice .away').count(), 2, 'the ring marks the replicas of n3');
+  await page.getByRole('slider').press('ArrowRight');
+  const replica = page.locator('.shard li', { hasText: 'n3' });
+  await replica.getByText('unavailable').waitFor();
+  t.equal(await replica.getByRole('button').count(), 0, 'n3 is not offered as leader');
+
+  const show = (view: string) => page.getByRole('navigation').getByRole('link', { name: view }).click();
+  await show('Keys');
+  await page.getByLabel('Bucket', { exact: true }).selectOption('jobs');
+  await page.locator('nav a[href="#locks?bucket=jobs"]').click();
+  await page.getByRole('heading', { name: 'Other leases' }).waitFor();
+  t.equal(await page.getByLabel('Bucket', { exact: true }).inputValue(), 'jobs', 'a change of view keeps the bucket');
+  await show('Cluster');
 
   await cluster.signal('n2', 'SIGKILL');
   await untilBothSay(

@@ -79,7 +79,7 @@ async function test(): Promise<void> {
     const isHandedOver = page.getByText('takes over again when it is well');
     while (!(await isHandedOver.isVisible())) {
       // A busy cluster may refuse, and a user would then retry.
-      await page.getByRole('button', { name: 'Let it lead' }).first().click();
+      await page.getByRole('button', { name: 'Make leader' }).first().click();
       await isHandedOver.waitFor({ timeout: 10_000 }).catch(() => {});
     }
     await page.close();

@@ -1,5 +1,5 @@
 /** The frame around all views: the cluster's name, its health indicator and the navigation. */
-import { useEffect } from 'preact/hooks';
+import { useEffect, useRef } from 'preact/hooks';
 import { type Address, addressOf, useAddress } from './address.js';
 import { BucketsView } from './buckets-view.js';
 import { ClusterView } from './cluster-view.js';
@@ -40,9 +40,20 @@ function View({ view, query, looks }: Address & { readonly looks: Polls }) {
   );
 }
 
+/** The views that show one bucket at a time. */
+const bucketViews: readonly string[] = ['keys', 'locks'];
+
+/** The bucket that was chosen last, while it exists, so that a change of view keeps it. */
+function useLastBucket(query: URLSearchParams, { cluster }: Polls): string | undefined {
+  const last = useRef<string | undefined>(undefined);
+  last.current = query.get('bucket') ?? last.current;
+  return cluster?.buckets.find(({ name }) => name === last.current)?.name;
+}
+
 export function App() {
   const { view, query } = useAddress();
   const looks = useLooks();
+  const bucket = useLastBucket(query, looks);
   const name = looks.cluster?.cluster;
   const state = healthOf(looks);
   useEffect(() => {
@@ -58,7 +69,11 @@ export function App() {
         </a>
         <nav>
           {views.map(({ name: each, title }) => (
-            <a key={each} href={addressOf(each)} aria-current={each === view ? 'page' : undefined}>
+            <a
+              key={each}
+              href={addressOf(each, bucketViews.includes(each) ? { bucket } : {})}
+              aria-current={each === view ? 'page' : undefined}
+            >
               {title}
             </a>
           ))}

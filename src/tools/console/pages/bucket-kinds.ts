@@ -5,8 +5,8 @@ export type Kind = Exclude<BucketSummary['mode'], 'leaderless'> | NonNullable<Bu
 
 /** The label of each bucket mode. Leaderless buckets have one label per merge kind. */
 export const kinds: Readonly<Record<Kind, string>> = {
-  consistent: 'consistent: never an old value',
-  available: 'available: an old value before none',
+  consistent: 'consistent: reads are never stale',
+  available: 'available: reads may be stale',
   siblings: 'leaderless: values side by side',
   newest: 'leaderless: the newest value',
   counter: 'leaderless: counters',

@@ -25,7 +25,7 @@ function Row({ bucket, measured }: { readonly bucket: BucketSummary; readonly me
       <td data-title="Size" class="figure">
         {sizeText(measured)}
       </td>
-      <td data-title="Time to live">{ttlMs === 0 ? 'values stay' : ageText(ttlMs)}</td>
+      <td data-title="Time to live">{ttlMs === 0 ? 'none' : ageText(ttlMs)}</td>
       <td data-title="Versions kept">{history}</td>
       <td data-title="Indexes">{indexes.join(', ') || 'none'}</td>
       <td class="orders">

@@ -1,8 +1,8 @@
 /** A line chart of the last ten minutes. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
+import { chartWindow } from './chart-window.js';
 
-const shownSeconds = 600;
 const pixelsHigh = 140;
 
 export type Line = {
@@ -37,15 +37,15 @@ function optionsFor(
   return {
     width: frame.clientWidth,
     height: pixelsHigh,
-    padding: [10, 18, 0, 0],
+    padding: [10, 30, 0, 0],
     cursor: { y: false, drag: { x: false, y: false } },
     legend: { show: false },
     scales: {
-      x: { range: () => [Date.now() / 1000 - shownSeconds, Date.now() / 1000] },
+      x: { range: (plot) => chartWindow(plot.data[0]?.[0], Date.now() / 1000) },
       y: { range: (_plot, _min, max) => [0, 1.1 * Math.max(height, max ?? 0)] },
     },
     axes: [
-      { ...axis, grid: { show: false }, values: '{HH}:{mm}', space: 70, size: 26 },
+      { ...axis, grid: { show: false }, values: '{HH}:{mm}:{ss}', space: 90, size: 26 },
       { ...axis, grid: { stroke: faint(quiet), width: 1 }, values: (_plot, all) => all.map(text), size: 62, space: 34 },
     ],
     series: [

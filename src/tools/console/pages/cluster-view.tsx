@@ -13,7 +13,7 @@ function BusyKeys({ keys, advice }: ClusterSummary['busy']) {
   if (keys.length === 0) return null;
   return (
     <section class="card">
-      <h2>Busy keys</h2>
+      <h2>Hot keys</h2>
       <table class="rows">
         <thead>
           <tr>
@@ -54,7 +54,7 @@ function BusyKeys({ keys, advice }: ClusterSummary['busy']) {
 function Lately({ lately }: Pick<ClusterSummary, 'lately'>) {
   return (
     <section class="card">
-      <h2>Lately</h2>
+      <h2>Recent changes</h2>
       <ol class="lately">
         {lately.map(({ atMs, text }) => (
           <li key={`${atMs} ${text}`}>
@@ -69,7 +69,7 @@ function Lately({ lately }: Pick<ClusterSummary, 'lately'>) {
 export function ClusterView(looks: Polls) {
   const { cluster, failure, samples } = looks;
   if (cluster === undefined) {
-    return failure === undefined ? <p class="waiting">Looking at the cluster ...</p> : <Health looks={looks} />;
+    return failure === undefined ? <p class="waiting">Connecting to the cluster ...</p> : <Health looks={looks} />;
   }
   const isStale = failure !== undefined;
   return (

@@ -143,7 +143,7 @@ export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
             placeholder={
               bucket.ttlMs > 0
                 ? `${ageText(bucket.ttlMs)}, as the bucket has it`
-                : 'none: it stays. Else 90s, 1h30m, 7d'
+                : 'No expiry. For example: 90s, 1h30m, 7d'
             }
             onInput={({ currentTarget }) => {
               setTtl(currentTarget.value);

@@ -24,13 +24,27 @@ export function HealthMark({ looks }: { readonly looks: Polls }) {
   );
 }
 
+/** Findings quote commands in backticks, as in a terminal. */
+const withCommands = (text: string) =>
+  text.split(/`([^`]+)`/).map((part, at) => (at % 2 === 0 ? part : <code key={at}>{part}</code>));
+
+/** Only the verdict's first sentence, which names the cause, is emphasized. */
+function Heading({ sentence = '' }: { readonly sentence: string | undefined }) {
+  const [cause, ...effects] = sentence.split(/(?<=\.) /);
+  return (
+    <h1>
+      {cause} {effects.length === 0 ? null : <span class="effects">{effects.join(' ')}</span>}
+    </h1>
+  );
+}
+
 function Findings({ findings }: Pick<ClusterSummary, 'findings'>) {
   if (findings.length === 0) return null;
   return (
     <ul>
       {findings.map(({ severity, text }) => (
         <li key={text} class={severity}>
-          {text}
+          {withCommands(text)}
         </li>
       ))}
     </ul>
@@ -49,7 +63,7 @@ export function Health({ looks, isBrief = false }: { readonly looks: Polls; read
   if (isBrief && health === 'healthy') return null;
   return (
     <section class={`health ${health}`}>
-      {isBrief ? <p>{sentence}</p> : <h1>{sentence}</h1>}
+      {isBrief ? <p>{sentence}</p> : <Heading sentence={sentence} />}
       {reason ?? (isBrief ? null : <Findings findings={cluster?.findings ?? []} />)}
     </section>
   );

@@ -54,7 +54,7 @@ function Facts({ value, merge }: { readonly value: KeyValue; readonly merge: Buc
     <p class="facts">
       {revision === 0 ? null : <span>revision {countText(revision)}</span>}
       <span>{sizeText(value, merge)}</span>
-      <span>{expiresAtMs === null ? 'no time to live' : <TtlCountdown expiresAtMs={expiresAtMs} />}</span>
+      <span>{expiresAtMs === null ? 'no expiry' : <TtlCountdown expiresAtMs={expiresAtMs} />}</span>
     </p>
   );
 }

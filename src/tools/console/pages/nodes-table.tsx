@@ -19,7 +19,7 @@ const figure = (value: number | null, text: (value: number) => string = countTex
 const columns: readonly Column[] = [
   { title: 'Zone', isText: true, show: ({ zone }) => zone },
   { title: 'Operations/s', show: ({ operationsPerSecond }) => figure(operationsPerSecond) },
-  { title: 'Leads', show: ({ leaders }) => figure(leaders) },
+  { title: 'Leaders', show: ({ leaders }) => figure(leaders) },
   { title: 'Replicas', show: ({ replicas }) => figure(replicas) },
   { title: 'Memory', show: ({ memoryBytes }) => figure(memoryBytes, bytesText) },
   { title: 'Disk free', show: ({ diskFreeBytes }) => figure(diskFreeBytes, bytesText) },
@@ -46,12 +46,12 @@ type NodeAction = 'drain' | 'decommission';
 const consents = {
   drain: {
     title: 'Drain this node?',
-    text: 'Its replicas and leaderships move to the others. Then it can be stopped. Recommission it to take that back.',
+    text: 'Its replicas and leaderships move to other nodes, and then it can be stopped. Recommission undoes this.',
     button: 'Drain',
   },
   decommission: {
-    title: 'Remove this node for good?',
-    text: 'It leaves the cluster. One that holds something still is drained first: remove it again once it is.',
+    title: 'Remove this node permanently?',
+    text: 'The node leaves the cluster. If it still has replicas, it is drained first: remove it again afterwards.',
     button: 'Remove',
   },
 } as const;
@@ -114,8 +114,8 @@ function NodeRow({ node, place, isManager, isStale }: RowProps) {
         <Swatch place={place} />
         {node.id}
         {isManager ? (
-          <span class="tag" title="It decides what is moved where">
-            manages
+          <span class="tag" title="This node decides where replicas are placed">
+            manager
           </span>
         ) : null}
       </th>
@@ -149,7 +149,7 @@ export function NodesTable({ nodes, manager, isStale }: TableProps) {
                 {title}
               </th>
             ))}
-            <th scope="col" aria-label="Orders" />
+            <th scope="col" aria-label="Actions" />
           </tr>
         </thead>
         <tbody>

@@ -33,16 +33,20 @@ function holdersOf({ leader, replicas, leaving }: ShardSummary, move: MoveSummar
   ];
 }
 
+const isAway = ({ nodes }: ClusterSummary, node: string): boolean =>
+  nodes.some(({ id, state }) => id === node && state !== 'up');
+
 type SliceProps = {
   readonly shard: ShardSummary;
   readonly move: MoveSummary | undefined;
   readonly placeOf: (node: string) => number;
+  readonly isAway: (node: string) => boolean;
   readonly isChosen: boolean;
   readonly isThin: boolean;
   readonly choose: () => void;
 };
 
-function Slice({ shard, move, placeOf, isChosen, isThin, choose }: SliceProps) {
+function Slice({ shard, move, placeOf, isAway, isChosen, isThin, choose }: SliceProps) {
   const { id, start, end, leader } = shard;
   const space = isThin ? 0 : 0.0012;
   return (
@@ -52,9 +56,10 @@ function Slice({ shard, move, placeOf, isChosen, isThin, choose }: SliceProps) {
       {holdersOf(shard, move).map(({ node, kind }, place) => {
         const { inner, outer } = trackAt(place);
         const path = arcPath(inner, outer, start + space, end - space);
+        const isMissing = node === null || isAway(node);
         return (
-          <g key={`${place} ${node}`} class={node === null ? 'nobody' : kind}>
-            {node === null ? <path d={path} /> : <MarkedPath place={placeOf(node)} d={path} />}
+          <g key={`${place} ${node}`} class={node === null ? 'nobody' : isMissing ? 'away' : kind}>
+            {isMissing ? <path d={path} /> : <MarkedPath place={placeOf(node)} d={path} />}
           </g>
         );
       })}
@@ -100,6 +105,7 @@ function Picture({ cluster, chosen, choose }: { readonly cluster: ClusterSummary
             shard={shard}
             move={moves.find((move) => move.shard === shard.id)}
             placeOf={placeOf}
+            isAway={(node) => isAway(cluster, node)}
             isChosen={shard.id === chosen?.id}
             isThin={shards.length > 128}
             choose={() => choose(shard.id === chosen?.id ? undefined : shard)}
@@ -137,10 +143,12 @@ function Shard({ cluster, shard }: { readonly cluster: ClusterSummary; readonly 
             <Swatch place={cluster.nodes.findIndex((each) => each.id === node)} />
             <span>{node}</span>
             {node === leader ? (
-              <span class="tag">leads</span>
-            ) : (
+              <span class="tag">leader</span>
+            ) : isAway(cluster, node) ? (
+              <span class="tag bad">unavailable</span>
+            ) : leader === null ? null : (
               <button type="button" onClick={() => handOver(node)}>
-                Let it lead
+                Make leader
               </button>
             )}
           </li>
@@ -152,10 +160,10 @@ function Shard({ cluster, shard }: { readonly cluster: ClusterSummary; readonly 
 }
 
 const phases: Readonly<Record<MoveSummary['phase'], string>> = {
-  waiting: 'asks for a replica',
-  copying: 'catches up',
-  swapping: 'changes its voters',
-  cleaning: 'clears the old one away',
+  waiting: 'waiting for a replica',
+  copying: 'copying data',
+  swapping: 'changing voters',
+  cleaning: 'removing the old replica',
 };
 
 function pathText(from: readonly string[], to: readonly string[]): string {
@@ -182,12 +190,15 @@ function Moves({ moves, waitingMoves }: Pick<ClusterSummary, 'moves' | 'waitingM
 function Legend({ nodes }: Pick<ClusterSummary, 'nodes'>) {
   return (
     <div>
-      <p class="quiet">Each slice is a shard: outside who leads it, within who else holds it. Choose one.</p>
+      <p class="quiet">
+        Each slice is a shard, with its leader outside and its followers inside. Click one for details.
+      </p>
       <ul class="keepers">
-        {nodes.map(({ id, leaders }, place) => (
+        {nodes.map(({ id, leaders, state }, place) => (
           <li key={id}>
             <Swatch place={place} />
             {id} {leaders === null ? '' : `leads ${leaders}`}
+            {state === 'up' ? null : <span class="state bad">unavailable</span>}
           </li>
         ))}
       </ul>

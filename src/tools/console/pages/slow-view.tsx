@@ -7,9 +7,11 @@ import { clockText, msText } from './quantities.js';
 
 const refreshMs = 5000;
 
+const stepText = ({ ms, text }: SlowSummary['steps'][number]): string => `${msText(ms)} ${text}`;
+
 function Row({ slow }: { readonly slow: SlowSummary }) {
   const { tookMs, atMs, operation, bucket, id, name, shard, node, steps } = slow;
-  const longestMs = steps.reduce((longest, { ms }) => Math.max(longest, ms), 0);
+  const [longest, ...others] = steps.toSorted((one, other) => other.ms - one.ms);
   return (
     <tr>
       <th scope="row" class="figure">
@@ -18,24 +20,31 @@ function Row({ slow }: { readonly slow: SlowSummary }) {
       <td data-title="When">{clockText(atMs)}</td>
       <td data-title="Operation">{operation}</td>
       <td data-title="Bucket">{bucket}</td>
-      <td data-title="Key" class="named">
+      <td data-title="Key" class="slow-key">
         {id === '' ? (
           '-'
         ) : (
-          <a class="key" href={addressOf('keys', { bucket, key: id })}>
+          <a class="key" title={name} href={addressOf('keys', { bucket, key: id })}>
             {name}
           </a>
         )}
       </td>
-      <td data-title="Shard">
+      <td data-title="Shard" class="place">
         {shard} on {node}
       </td>
       <td class="steps">
-        {steps.map(({ ms, text }) => (
-          <span key={text} class={ms === longestMs ? undefined : 'quiet'}>
-            {msText(ms)} {text}
-          </span>
-        ))}
+        {longest === undefined ? null : others.length === 0 ? (
+          stepText(longest)
+        ) : (
+          <details>
+            <summary>{stepText(longest)}</summary>
+            {others.map((step) => (
+              <p key={step.text} class="quiet">
+                {stepText(step)}
+              </p>
+            ))}
+          </details>
+        )}
       </td>
     </tr>
   );
@@ -54,14 +63,14 @@ export function SlowView() {
       {answer?.operations.length === 0 ? <p class="quiet">No operation was recorded.</p> : null}
       {operations.length === 0 ? null : (
         <>
-          <table class={failure === undefined ? 'rows' : 'rows outdated'}>
+          <table class={failure === undefined ? 'rows slow' : 'rows slow outdated'}>
             <Head
               titles={['Took', 'When', 'Operation', 'Bucket', 'Key', 'Shard', 'Where the time went']}
               figures={['Took']}
             />
             <tbody>
               {operations.map((slow, at) => (
-                <Row key={at} slow={slow} />
+                <Row key={`${slow.node} ${slow.atMs} ${slow.id} ${at}`} slow={slow} />
               ))}
             </tbody>
           </table>

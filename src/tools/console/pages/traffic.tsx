@@ -23,8 +23,8 @@ export function Traffic({ samples }: { readonly samples: readonly Sample[] }) {
   }, [samples]);
   return (
     <section class="card charts">
-      <Chart title="Operations a second" atMs={atMs} lines={rates} text={rateText} height={20} />
-      <Chart title="Latency, 99 %" atMs={atMs} lines={times} text={msText} height={5} />
+      <Chart title="Operations per second" atMs={atMs} lines={rates} text={rateText} height={20} />
+      <Chart title="Latency (p99)" atMs={atMs} lines={times} text={msText} height={5} />
     </section>
   );
 }

@@ -61,6 +61,20 @@ test('the summary has the verdict and the findings; a dead node leads nothing', 
   t.deepEqual(unled.shards[0]?.leader, null);
 });
 
+test("the manager's reports are left out where they repeat the verdict", (t) => {
+  const countOf = (problem: string): number => {
+    const view = {
+      ...aView([...threeNodes().slice(0, 2), aNodeView('n3', { liveness: 'dead' })]),
+      problems: [problem],
+    };
+    const { findings } = news({ view, nodes: [up('n1'), up('n2'), down('n3')] });
+    return findings.filter(({ text }) => text === 'reported').length;
+  };
+  const repeated = ['n3 is down', 'n3 is dead; there is no spare node for its replicas'];
+  t.deepEqual(repeated.map(countOf), [0, 0]);
+  t.deepEqual(['n3 is dead; its replicas are moved elsewhere in 9 s', 'n2 is down'].map(countOf), [1, 1]);
+});
+
 test('there is a summary even without a manager', (t) => {
   const { sentence, manager, findings } = news({ view: undefined, nodes: [up('n1'), up('n2'), down('n3')] });
   t.regex(sentence, /^Degraded: n3 is down\./);

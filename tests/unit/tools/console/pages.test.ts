@@ -1,9 +1,17 @@
 /** Goal: console pages show values faithfully, and keep live data in order. */
 import test from '#ava';
 import { arcPath } from '../../../../src/tools/console/pages/arcs.js';
+import { chartWindow } from '../../../../src/tools/console/pages/chart-window.js';
 import { hexText } from '../../../../src/tools/console/pages/hex-text.js';
 import { brokenJson, indentedJson, jsonPieces, markedLines } from '../../../../src/tools/console/pages/json-text.js';
 import { bytesIn, type Form, idOf, written } from '../../../../src/tools/console/pages/value-forms.js';
+
+test('a chart shows one minute at first, and grows with its samples to ten', (t) => {
+  t.deepEqual(
+    [undefined, 990, 800, 0].map((first) => chartWindow(first, 1000)[0]),
+    [940, 940, 800, 400],
+  );
+});
 
 test('JSON is indented as it is written: numbers keep their digits, fields their order', (t) => {
   const text = '{"b":12345678901234567890,"a":[1.50,{},[],null],"c":"x: {\\"y\\"}"}';

@@ -1,6 +1,6 @@
 /** The messages for health findings about a cluster and its nodes. */
-import { assertNever } from '../../../base/index.js';
-import { counted, formatAge, formatBytes, shortList } from '../../../base/text/index.js';
+import { assertNever, systemShardId } from '../../../base/index.js';
+import { counted, formatAge, formatBytes, listed, shortList } from '../../../base/text/index.js';
 import { expiryWords, type LastBackup, slowDiskWords } from '../../../protocol/wire/index.js';
 import type { BackupFinding, ClusterFinding, LastContact, NodeFinding } from '../../health/index.js';
 import type { Colors } from '../../terminal/index.js';
@@ -19,6 +19,12 @@ function unwellText({ node, condition, liveness, lastHeardAgoMs, isBeingReplaced
 function noLeaderText(ids: readonly number[]): string {
   const verb = ids.length === 1 ? 'has' : 'have';
   return `${counted(ids.length, 'shard')} ${verb} no leader: ${shortList(ids)}`;
+}
+
+/** Names the system shard apart, because no other count of shards includes it. */
+function shardsText(ids: readonly number[]): string {
+  const count = ids.filter((id) => id !== systemShardId).length;
+  return listed([...(count > 0 ? [counted(count, 'shard')] : []), ...(count < ids.length ? ['the system shard'] : [])]);
 }
 
 const since = ({ heardAgoMs }: LastContact): string =>
@@ -59,7 +65,7 @@ export function findingText(finding: Finding): string {
     case 'majorityLost': {
       const nodes = finding.silent.join(',');
       const verb = finding.shards.length === 1 ? 'has' : 'have';
-      return `${counted(finding.shards.length, 'shard')} ${verb} no majority without ${finding.silent.join(', ')}. Start these nodes with their data; if it is lost or rolled back, stop them and see \`kvctl cluster recover --lost ${nodes}\``;
+      return `${shardsText(finding.shards)} ${verb} no majority without ${finding.silent.join(', ')}. Start these nodes with their data; if it is lost or rolled back, stop them and see \`kvctl cluster recover --lost ${nodes}\``;
     }
     case 'rangesLost':
       return `no replica of shard ${shortList(finding.shards)} survived, so these keys are unavailable: \`kvctl cluster recover --empty --yes\` lets them begin empty`;

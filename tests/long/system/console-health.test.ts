@@ -2,7 +2,7 @@
  * Goal: the console and `kvctl status` give the same verdict while nodes fail, and the console gives none without a cluster.
  * Method: three nodes that are killed one by one, and a real Chromium. Skipped without Chromium on the PATH or at CHROME_BIN.
  */
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { startKvctlServer } from '../../support/kvctl-server.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
@@ -11,7 +11,7 @@ import { executablePath, launchBrowser } from './console-browser.js';
 const hangGuardMs = 600_000;
 const hangTimeoutMs = 60_000;
 
-async function test(): Promise<void> {
+async function test(t: Test): Promise<void> {
   const cluster = await readyCluster(t, { shards: 2 });
   await cluster.output('bucket', 'create', 'jobs', '--ordered');
   const ui = await startKvctlServer([...cluster.target, 'ui']);
@@ -72,4 +72,4 @@ async function test(): Promise<void> {
 t.setTimeout(hangGuardMs);
 if (executablePath === undefined)
   t.pass('no Chromium here', { skip: 'it takes a chromium on the PATH, or at CHROME_BIN' });
-else await test();
+else await t.test('the verdict follows the nodes', { timeout: hangGuardMs }, test);

@@ -221,4 +221,4 @@ function jsonPage(message: BusMessage, subject: string): ReturnType<typeof decod
 
 /** Adds a hint about permitted prefixes to the error for a scan that NATS denied. */
 export const withPrefixAdvice = (error: unknown): unknown =>
-  withAdviceIfDenied(error, 'who is limited to keys lists them by a prefix of whole tokens, such as "web."');
+  withAdviceIfDenied(error, 'a login with a key prefix must list by a prefix of whole tokens, such as "web."');

@@ -7,6 +7,7 @@ export * from './durations.js';
 export * from './engine-types.js';
 export * from './errors.js';
 export * from './feature-level.js';
+export * from './foreground-pacer.js';
 export * from './git-ignore.js';
 export * from './id-ranges.js';
 export * from './ids.js';

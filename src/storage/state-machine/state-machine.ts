@@ -75,6 +75,7 @@ export class StateMachine {
   readonly oldValues: OldValues;
   readonly splitter: Splitter;
   private entryCount = 0;
+  readonly demand = (): number => this.entryCount + this.reader.statistics.hits + this.reader.statistics.misses;
   private readonly writer: KeyWriter;
   readonly replacer: StateReplacer;
   private readonly cleaner: ShardCleaner;
@@ -134,8 +135,7 @@ export class StateMachine {
     this.writer = writer;
     const digests = new Digests({ engine, clock, pipeline, buckets, damage, shards, onFailure });
     this.digests = digests;
-    const demand = (): number => this.entryCount + reader.statistics.hits + reader.statistics.misses;
-    const copies = new Checkpoints({ engine, clock, pipeline, buckets, damage, changes, demand });
+    const copies = new Checkpoints({ engine, clock, pipeline, buckets, damage, changes, demand: this.demand });
     this.copies = copies;
     this.views = new BucketViews(this.scanParts, pipeline, (id) => this.shard(id));
     const onSlotOver = (shard: ShardState): void => {

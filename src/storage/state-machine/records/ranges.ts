@@ -1,6 +1,6 @@
 /** Helpers that read and clear key ranges of the engine in slices. */
 
-import { append, type BackgroundWork, type BucketId, type ShardId, systemShardId } from '../../../base/index.js';
+import { append, type BucketId, type Pacer, type ShardId, systemShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair, EngineRange } from '../../engine/index.js';
 import { unreadable } from './isolated-reads.js';
 import {
@@ -94,7 +94,7 @@ export const closed = (iterator: PairSource | undefined): Promise<void> =>
   new Promise((resolve) => (iterator === undefined ? resolve() : iterator.close(resolve)));
 
 export type Clearing = {
-  readonly work: BackgroundWork;
+  readonly work: Pacer;
   /** Called for every data key that is removed. */
   readonly onCleared: (dataKey: Buffer) => void;
   /** Clearing stops when this returns false. */

@@ -19,6 +19,7 @@ import {
   configFrom,
   type DaemonFlags,
   daemonUsage,
+  diskReserveBytes,
   exitCodeOf,
   exitCodes,
   keepHeapSmall,
@@ -44,6 +45,7 @@ import {
   spaceOf,
   stopOnSignals,
   withFullDiskHandling,
+  withinDiskReserve,
   withSpaceToStart,
   withValueFiles,
   youngBufferCollector,
@@ -61,16 +63,18 @@ async function surroundingsFor({ faults }: DaemonFlags, logger: Logger): Promise
 
 /** The setup that runs once per process, however often the node restarts. Resolves with undefined if stopped first. */
 async function prepare(given: Given, stopping: AbortSignal): Promise<Setting | undefined> {
-  const { flags, config, nodeId, directory, memory, logger } = given;
+  const { flags, config, nodeId, directory, logger } = given;
   await initHash();
   const claim = (): Promise<ClaimedDirectory> => claimDataDirectory(directory, { cluster: config.cluster, nodeId });
   const directoryLevel = await retryWhileDiskIsFull(claim, { clock: systemClock, logger, directory, stopping });
   if (directoryLevel === undefined) return undefined;
   checkMaxLevel(flags.maxLevel, directoryLevel.current);
+  const memory = withinDiskReserve(given.memory, await diskReserveBytes(directory, config.disk.reserveBytes));
   const diskSpace = await openDiskSpaceMonitor(directory, {
     clock: systemClock,
     logger,
     reserveBytes: config.disk.reserveBytes,
+    writeBufferBytes: memory.engine?.writeBufferBytes,
   });
   const surroundings = await surroundingsFor(flags, logger);
   const guard =
@@ -79,7 +83,7 @@ async function prepare(given: Given, stopping: AbortSignal): Promise<Setting | u
   const onPayload = youngBufferCollector();
   const nats = { ...config.nats, name: `ringraft ${config.cluster} ${nodeId}` };
   const connectBus = () => connectNats(nats, lanes, onPayload);
-  return { ...given, ...surroundings, directoryLevel, diskSpace, guard, connectBus };
+  return { ...given, ...surroundings, memory, directoryLevel, diskSpace, guard, connectBus };
 }
 
 /** Requests a renewal of the state at the next start, in any process. Returns false if that fails, as on a full disk. */
@@ -183,7 +187,7 @@ async function run(): Promise<void> {
   const parent = ParentLink.ofThisProcess();
   const members = parent === undefined ? await membersOf(flags, config) : ([parent.member] as const);
   const [member] = members;
-  const memory = memoryPlan(config, member.memoryBytes, machineMemory(config));
+  const memory = memoryPlan(config, member.memoryBytes, machineMemory(config, process.env));
   keepHeapSmall(memory.heap);
   const format = flags.logFormat ?? (process.stdout.isTTY ? 'pretty' : 'json');
   const logger = buildLogger({ level: config.log.level, format, node: member.nodeId });

@@ -12,6 +12,7 @@ import { connectClient, type RingraftClient } from '../../src/client/direct/inde
 import { initHash } from '../../src/protocol/ring/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';
+import { smallNodeSettings } from '../../src/tools/local-cluster/processes.js';
 import { type KvctlOptions, kvctl, type RunResult } from './kvctl.js';
 import { type NatsServer, startNatsServer } from './nats-server.js';
 import { until } from './until.js';
@@ -153,7 +154,7 @@ export class TestCluster {
   }
 
   private startProcess(id: string, args: readonly string[], output: number | 'pipe' = 'pipe'): NodeProcess {
-    const env = { ...process.env, ...this.options.environment };
+    const env = { ...smallNodeSettings, ...process.env, ...this.options.environment };
     const all = [this.kvd ?? env.RINGRAFT_KVD ?? kvdPath, ...args, '--log-format', 'json'];
     const child = spawn(process.execPath, all, { stdio: ['ignore', output, output], env });
     const log: string[] = [];

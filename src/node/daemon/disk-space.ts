@@ -6,16 +6,28 @@ import { randomFillSync } from 'node:crypto';
 import { constants } from 'node:fs';
 import { open, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Clock, Logger } from '../../base/index.js';
 import { isDiskFullError } from '../../storage/engine/index.js';
 import type { SegmentSpace } from '../../storage/wal/index.js';
-import { type Ballast, DeleteReserve, type DiskSpace, DiskSpaceMonitor, type ReserveFile } from '../multiraft/index.js';
+import {
+  type Ballast,
+  DeleteReserve,
+  type DiskSpace,
+  DiskSpaceMonitor,
+  type DiskSpaceMonitorParts,
+  defaultReserveBytes,
+  type ReserveFile,
+} from '../multiraft/index.js';
 
 export type FileSystemSpace = DiskSpace & { readonly usedBytes: number };
 
 export async function spaceOf(directory: string): Promise<FileSystemSpace> {
   const { bsize, bavail, blocks, bfree } = await statfs(directory);
   return { freeBytes: bavail * bsize, sizeBytes: blocks * bsize, usedBytes: (blocks - bfree) * bsize };
+}
+
+/** The configured reserve, or the default for the file system. 0 if its size is unknown. */
+export async function diskReserveBytes(directory: string, configuredBytes: number | undefined): Promise<number> {
+  return configuredBytes ?? defaultReserveBytes((await spaceOf(directory).catch(() => undefined))?.sizeBytes ?? 0);
 }
 
 const pieceBytes = 1024 * 1024;
@@ -77,7 +89,7 @@ class FillerFile implements Ballast, ReserveFile {
 /** Creates the disk space monitor for a data directory, with its files `reserve` and `delete-reserve`. */
 export async function openDiskSpaceMonitor(
   directory: string,
-  parts: { readonly clock: Clock; readonly logger: Logger; readonly reserveBytes: number | undefined },
+  parts: Pick<DiskSpaceMonitorParts, 'clock' | 'logger' | 'reserveBytes' | 'writeBufferBytes'>,
 ): Promise<DiskSpaceMonitor> {
   const ballast = await FillerFile.at(join(directory, 'reserve'));
   const file = await FillerFile.at(join(directory, 'delete-reserve'));

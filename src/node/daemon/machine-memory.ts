@@ -1,12 +1,44 @@
 /** The memory that the machine and V8 can give one node, regardless of its configuration. */
 import { availableParallelism, totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
-import type { ClusterConfig } from '../../protocol/config/index.js';
+import { RingraftError } from '../../base/index.js';
+import { parseSize } from '../../base/text/index.js';
+import { availableMemoryVariable, type ClusterConfig } from '../../protocol/config/index.js';
 import type { MachineMemory } from './memory-plan.js';
 
-export function machineMemory({ processes }: Pick<ClusterConfig, 'processes'>): MachineMemory {
-  // Without a container limit this is 0, undefined or a huge number, depending on the Node.js version.
-  const limitBytes = process.constrainedMemory() || Number.POSITIVE_INFINITY;
+type Environment = Readonly<Record<string, string | undefined>>;
+
+export type SystemMemory = {
+  readonly machineBytes: number;
+  /** The limit of the container or cgroup. Without one this is 0, undefined or huge, depending on the Node.js version. */
+  readonly limitBytes: number | undefined;
+};
+
+/** The rest of a machine is left to other nodes, to nats-server, and to the page cache, which holds the engine's files. */
+const shareOfMachine = 0.25;
+
+function statedBytes(env: Environment): number | undefined {
+  const text = env[availableMemoryVariable];
+  if (text === undefined || text === '') return undefined;
+  try {
+    return parseSize(text);
+  } catch (cause) {
+    throw new RingraftError('CONFIG', `${availableMemoryVariable} is a size such as 4GiB, not ${text}`, { cause });
+  }
+}
+
+/** Throws CONFIG if the environment states the available memory wrongly. */
+export function machineMemory(
+  { processes }: Pick<ClusterConfig, 'processes'>,
+  env: Environment,
+  { machineBytes, limitBytes }: SystemMemory = { machineBytes: totalmem(), limitBytes: process.constrainedMemory() },
+): MachineMemory {
+  const maxBytes = Math.min(machineBytes, limitBytes || machineBytes);
+  const availableBytes = statedBytes(env) ?? (maxBytes < machineBytes ? maxBytes : machineBytes * shareOfMachine);
   const nodes = processes === 'cores' ? availableParallelism() : processes;
-  return { nodeBytes: Math.min(totalmem(), limitBytes) / nodes, heapBytes: getHeapStatistics().heap_size_limit };
+  return {
+    nodeBytes: maxBytes / nodes,
+    availableBytes: Math.min(availableBytes, maxBytes) / nodes,
+    heapBytes: getHeapStatistics().heap_size_limit,
+  };
 }

@@ -1,5 +1,6 @@
 /**
- * The memory budget of each component of a node: its default, or its share of a configured limit.
+ * The memory budget of each component of a node: its share of a configured limit or, without one, a default that grows
+ * with the available memory.
  *
  * The shares add up to more than the limit, because no workload fills all of them at once. `MemoryGuard` enforces the
  * total.
@@ -30,10 +31,18 @@ const maxCacheBytes = 16 * 1024 * mebibyte;
 const maxOrderBytes = 768 * mebibyte;
 /** The live heap of a node without data, plus some garbage. */
 const restingHeapBytes = 32 * mebibyte;
+/** The memory that a busy node needs with the smallest defaults. Only what is available beyond it enlarges them. */
+const baseBytes = 512 * mebibyte;
+const maxBlockCacheBytes = 1024 * mebibyte;
+const usualWriteBufferBytes = 16 * mebibyte;
+/** A start replays up to two write buffers from the engine's log, so their size bounds the time that it takes. */
+const maxWriteBufferBytes = 64 * mebibyte;
 
 export type MachineMemory = {
   /** One node's share of the memory of the machine or container. */
   readonly nodeBytes: number;
+  /** The part of `nodeBytes` from which the default sizes are derived. */
+  readonly availableBytes: number;
   /** V8's heap limit. A process that exceeds it is terminated. */
   readonly heapBytes: number;
 };
@@ -113,13 +122,35 @@ function cachePlan(wantedBytes: number, machine: MachineMemory): Pick<MemoryPlan
   };
 }
 
+function planWithoutLimit({ cacheBytes }: ClusterConfig['engine'], machine: MachineMemory): MemoryPlan {
+  const spareBytes = Math.max(0, machine.availableBytes - baseBytes);
+  const grown = (minBytes: number, percent: number, maxBytes: number): number =>
+    Math.min(maxBytes, minBytes + Math.floor((spareBytes * percent) / 100));
+  const plan = { ...usual, ...cachePlan(cacheBytes ?? grown(defaultCacheBytes, 20, maxCacheBytes), machine) };
+  if (spareBytes === 0) return plan;
+  const blockCacheBytes = grown(8 * mebibyte, 5, maxBlockCacheBytes);
+  const writeBufferBytes = grown(usualWriteBufferBytes, 4, maxWriteBufferBytes);
+  return { ...plan, engine: { blockCacheBytes, writeBufferBytes } };
+}
+
+/**
+ * Lowers a large write buffer to a quarter of the disk's reserve. On a full disk, the engine's two logs and the tables
+ * that it builds from them must fit in the reserve.
+ */
+export function withinDiskReserve(plan: MemoryPlan, reserveBytes: number): MemoryPlan {
+  const { engine } = plan;
+  const writeBufferBytes = Math.max(usualWriteBufferBytes, Math.floor(reserveBytes / 4));
+  if (engine === undefined || engine.writeBufferBytes <= writeBufferBytes) return plan;
+  return { ...plan, engine: { ...engine, writeBufferBytes } };
+}
+
 /** `boundBytes` is the limit of this node alone. */
 export function memoryPlan(
   { engine }: Pick<ClusterConfig, 'engine'>,
   boundBytes: number | undefined,
   machine: MachineMemory,
 ): MemoryPlan {
-  if (boundBytes === undefined) return { ...usual, ...cachePlan(engine.cacheBytes ?? defaultCacheBytes, machine) };
+  if (boundBytes === undefined) return planWithoutLimit(engine, machine);
   const freeBytes = boundBytes - programBytes;
   const share = (percent: number, maxBytes: number): number =>
     Math.min(maxBytes, Math.floor((freeBytes * percent) / 100));
@@ -139,7 +170,7 @@ export function memoryPlan(
   return {
     ...cache,
     store,
-    engine: { blockCacheBytes: share(3, 1024 * mebibyte), writeBufferBytes: share(4, 16 * mebibyte) },
+    engine: { blockCacheBytes: share(3, maxBlockCacheBytes), writeBufferBytes: share(4, maxWriteBufferBytes) },
     log,
     limits: {
       maxPendingWriteBytes,

@@ -23,6 +23,8 @@ const milliseconds = z.int().min(1).max(600_000);
 const count = z.int().min(0);
 
 export const defaultCacheBytes = 33_554_432;
+/** The environment variable that states the memory from which a kvd derives its default sizes. Older releases ignore it. */
+export const availableMemoryVariable = 'RINGRAFT_AVAILABLE_MEMORY';
 export const maxProcesses = 256;
 const processesWanted = `a whole number from 1 to ${maxProcesses}, or "cores"`;
 
@@ -192,8 +194,9 @@ const shape = z.strictObject({
         .describe('If unset: rocksdb, or classic-level (LevelDB) where RocksDB has no build'),
       cacheBytes: count
         .exactOptional()
-        .meta({ default: defaultCacheBytes })
-        .describe('Size of the cache of keys and values, including writes not yet flushed to the engine'),
+        .describe(
+          'Size of the cache of keys and values, including writes not yet flushed to the engine; if unset, depends on the available memory',
+        ),
     })
     .prefault({}),
   wal: z.strictObject({ segmentBytes: z.int().min(65_536).default(16_777_216) }).prefault({}),

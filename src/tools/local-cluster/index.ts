@@ -10,6 +10,7 @@ export { isRunning, type LocalProcess, statOf } from './process-facts.js';
 export {
   allocatorSettings,
   type LocalProcesses,
+  smallNodeSettings,
   startDetached,
   systemPorts,
   systemProcesses,

@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { type Clock, messageOf, pause, RingraftError, systemClock } from '../../base/index.js';
+import { availableMemoryVariable } from '../../protocol/config/index.js';
 import { isRunning, type LocalProcess, processOf } from './process-facts.js';
 
 export type LocalProcesses = {
@@ -33,6 +34,9 @@ export const allocatorSettings: Readonly<Record<string, string>> = {
   GLIBC_TUNABLES: 'glibc.malloc.hugetlb=1',
 };
 
+/** Gives nodes the smallest default sizes, because a local cluster shares its machine with everything else. */
+export const smallNodeSettings: Readonly<Record<string, string>> = { [availableMemoryVariable]: '512MiB' };
+
 /**
  * Limits nats-server to a quarter of the cores. By default its idle threads spin on all of them, which costs 14 to 18 %
  * more CPU time per put beside busy nodes (docs/performance.md).
@@ -61,6 +65,7 @@ export const systemProcesses: LocalProcesses = {
   start: (command, args, logPath) =>
     startDetached(command, args, logPath, {
       ...allocatorSettings,
+      ...smallNodeSettings,
       ...brokerSettings(availableParallelism()),
       ...process.env,
       // NATS_URL names the cluster that kvctl talks to. A node would mistake it for its own server.

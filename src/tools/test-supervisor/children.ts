@@ -6,7 +6,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { RingraftError } from '../../base/index.js';
-import { allocatorSettings, logTail } from '../local-cluster/index.js';
+import { allocatorSettings, logTail, smallNodeSettings } from '../local-cluster/index.js';
 
 type Child = { readonly process: ChildProcess; readonly ended: Promise<void> };
 
@@ -14,6 +14,7 @@ type Child = { readonly process: ChildProcess; readonly ended: Promise<void> };
 const environment = (): NodeJS.ProcessEnv => ({
   ...allocatorSettings,
   ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(NATS_URL$|KVD_)/.test(name))),
+  ...smallNodeSettings,
 });
 
 export class Children {

@@ -11,6 +11,7 @@ import {
   type LocalState,
   localConfig,
   serversOf,
+  smallNodeSettings,
   startDetached,
   startLocalCluster,
   stopLocalCluster,
@@ -36,7 +37,7 @@ const root = packageRoot();
 const nodes = ['n1', 'n2', 'n3'] as const;
 
 /**
- * Starts nodes as `kvctl up` does, with the same allocator settings. `kvctl up` also tunes nats-server to leave the
+ * Starts nodes as `kvctl up` does, with the same memory settings. `kvctl up` also tunes nats-server to leave the
  * cores to the nodes. That is omitted here, because the other systems' servers are not tuned either.
  */
 const portsFor = (other: OtherBuild | undefined) => ({
@@ -48,7 +49,12 @@ const portsFor = (other: OtherBuild | undefined) => ({
         command,
         other === undefined ? args : argumentsFor(other, args).map((arg) => (arg === kvdPath() ? other.kvd : arg)),
         logPath,
-        { ...allocatorSettings, ...environmentAsShipped(process.env), ...(other && rocksdbEnvironment()) },
+        {
+          ...allocatorSettings,
+          ...smallNodeSettings,
+          ...environmentAsShipped(process.env),
+          ...(other && rocksdbEnvironment()),
+        },
       ),
   },
 });

@@ -33,11 +33,16 @@ export type DiskSpaceMonitorParts = {
   readonly deleteReserve?: DeleteReserve;
   /** If undefined, the reserve is derived from the size of the file system. With 0, only the delete reserve is kept. */
   readonly reserveBytes: number | undefined;
+  /** The size of the engine's memtable, if it is not the default. */
+  readonly writeBufferBytes?: number | undefined;
 };
 
 const mebibyte = 1024 * 1024;
 const maxBallastBytes = 16 * mebibyte;
-/** The space that one engine write may need to flush a full memtable and start a log. A small file system gets less. */
+/**
+ * The space that one engine write may need to flush a full memtable of the default size and start a log. A small file
+ * system gets less, and a larger memtable more.
+ */
 const maxEngineBytes = 24 * mebibyte;
 /** Copying live values out of a value file leaves this much of the delete reserve for the log and for deletes. */
 const keptFromMovesBytes = 2 * mebibyte;
@@ -146,7 +151,8 @@ export class DiskSpaceMonitor {
     // If the free space cannot be determined, the state stays as it is.
     if (found === undefined || this.stopped) return;
     const configuredBytes = this.parts.reserveBytes ?? defaultReserveBytes(found.sizeBytes);
-    this.engineBytes = Math.min(maxEngineBytes, found.sizeBytes / 16);
+    const flushBytes = Math.max(maxEngineBytes, 1.5 * (this.parts.writeBufferBytes ?? 0));
+    this.engineBytes = Math.min(flushBytes, found.sizeBytes / 16);
     this.followValueFiles(found.sizeBytes);
     const minBytes = (deleteReserve?.targetBytes ?? 0) + Math.min(configuredBytes, this.engineBytes);
     this.reserveBytes = Math.max(configuredBytes, Math.floor(minBytes));

@@ -1,11 +1,16 @@
 /** Goal: whatever `engine.cacheBytes` says, a node starts, and plans no more memory than its machine and V8 can give. */
 import test from '#ava';
-import { memoryPlan } from '../../../../src/node/daemon/memory-plan.js';
+import { machineMemory } from '../../../../src/node/daemon/machine-memory.js';
+import { memoryPlan, withinDiskReserve } from '../../../../src/node/daemon/memory-plan.js';
 import { defaultCacheBytes } from '../../../../src/protocol/config/index.js';
 
 const [mebibyte, gibibyte] = [2 ** 20, 2 ** 30];
 const planOf = (cacheBytes: number | undefined, nodeBytes: number, boundBytes?: number, heapBytes = 4 * gibibyte) =>
-  memoryPlan({ engine: cacheBytes === undefined ? {} : { cacheBytes } }, boundBytes, { nodeBytes, heapBytes });
+  memoryPlan({ engine: cacheBytes === undefined ? {} : { cacheBytes } }, boundBytes, {
+    nodeBytes,
+    availableBytes: nodeBytes,
+    heapBytes,
+  });
 
 test('a cache that the machine can hold has the configured size', (t) => {
   for (const cacheBytes of [0, 1, 4 * gibibyte]) {
@@ -39,4 +44,39 @@ test('under a memory limit the cache grows with the limit, and its policies take
   const freeBytes = 10 * gibibyte;
   t.is(planOf(undefined, 64 * gibibyte, 96 * mebibyte + freeBytes).store.cacheBytes, 2 * gibibyte);
   t.is(planOf(200 * mebibyte, 64 * gibibyte, 496 * mebibyte).store.policyBytes, 80 * mebibyte);
+});
+
+/** The value cache, the block cache and a write buffer, in MiB. */
+function sizesOn(machineGibibytes: number, limitBytes: number | undefined, processes = 1, stated?: string) {
+  const system = { machineBytes: machineGibibytes * gibibyte, limitBytes };
+  const machine = machineMemory({ processes }, { RINGRAFT_AVAILABLE_MEMORY: stated }, system);
+  const { store, engine, bound } = memoryPlan({ engine: {} }, undefined, machine);
+  const sizes = [store.cacheBytes, engine?.blockCacheBytes, engine?.writeBufferBytes, bound?.boundBytes];
+  return sizes.flatMap((bytes) => (bytes === undefined ? [] : Math.round(bytes / mebibyte)));
+}
+
+test('defaults follow the limit of the container, or else a quarter of the machine, divided among the processes', (t) => {
+  for (const noLimit of [undefined, 0, 2 ** 64]) t.deepEqual(sizesOn(16, noLimit), [749, 187, 64]);
+  t.deepEqual(sizesOn(64, 4 * gibibyte), [749, 187, 64]);
+  t.deepEqual(sizesOn(64, 4 * gibibyte, 4), [134, 34, 36]);
+  t.deepEqual(sizesOn(1024, undefined), [16_384, 1024, 64]);
+  t.deepEqual(sizesOn(64, 512 * mebibyte), [32]);
+  t.deepEqual(sizesOn(2, undefined), [32]);
+});
+
+test('the environment may state the available memory, up to what there is', (t) => {
+  t.deepEqual(sizesOn(64, undefined, 1, '512MiB'), [32]);
+  t.deepEqual(sizesOn(4, undefined, 1, '1TiB'), [749, 187, 64]);
+  t.deepEqual(sizesOn(16, undefined, 1, ''), [749, 187, 64]);
+  t.throws(() => sizesOn(16, undefined, 1, 'plenty'), { code: 'CONFIG', message: /RINGRAFT_AVAILABLE_MEMORY/ });
+});
+
+test('a large write buffer is lowered to a quarter of the disk reserve', (t) => {
+  const buffersOf = (boundBytes?: number) =>
+    [0, 128, 1024].map((reserve) => {
+      const { engine } = withinDiskReserve(planOf(undefined, 64 * gibibyte, boundBytes), reserve * mebibyte);
+      return (engine?.writeBufferBytes ?? 0) / mebibyte;
+    });
+  t.deepEqual(buffersOf(), [16, 32, 64]);
+  t.deepEqual(buffersOf(196 * mebibyte), [4, 4, 4]);
 });

@@ -6,7 +6,13 @@ import test from '#ava';
 import { systemPorts, untilStopped } from '../../../../src/tools/local-cluster/index.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
-const names = ['GOMAXPROCS', 'MALLOC_ARENA_MAX', 'MALLOC_MMAP_THRESHOLD_', 'GLIBC_TUNABLES'];
+const names = [
+  'GOMAXPROCS',
+  'MALLOC_ARENA_MAX',
+  'MALLOC_MMAP_THRESHOLD_',
+  'GLIBC_TUNABLES',
+  'RINGRAFT_AVAILABLE_MEMORY',
+];
 const script = `console.log(${JSON.stringify(names)}.map((name) => process.env[name]).join(' '))`;
 
 test.serial('started processes get memory and thread settings, and those of the environment take precedence', (t) =>
@@ -26,7 +32,7 @@ test.serial('started processes get memory and thread settings, and those of the 
       else process.env.GOMAXPROCS = before;
     }
     const usual = before ?? String(Math.max(1, Math.floor(availableParallelism() / 4)));
-    const memory = '2 262144 glibc.malloc.hugetlb=1';
+    const memory = '2 262144 glibc.malloc.hugetlb=1 512MiB';
     t.deepEqual(readFileSync(log, 'utf8').trim().split('\n'), [`${usual} ${memory}`, `7 ${memory}`]);
   }),
 );

@@ -24,6 +24,7 @@ import {
   type Member,
   type MemoryGuard,
   type MemoryPlan,
+  memoryStatus,
   type NodeView,
   type OpenState,
   type ParentLink,
@@ -124,9 +125,16 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   const tracer = await startTracing({ clock, logger, nodeId, cluster: config.cluster, version });
   const node = await startNode({ ...connected, tracer }, opened, storage, origin, beginning);
   const { host } = node;
+  if (setting.guard !== undefined) setting.guard.onCachePart = () => host.resizeCaches();
+  host.resizeCaches();
   const client = await connectOwnClient(connected, host);
   if (client === undefined) return { stop: () => node.stop().then(close) };
-  host.statusSources.push(credentials);
+  const holders = { engine: opened.engine, stores: [storage.store, storage.objects], host };
+  host.statusSources.push(credentials, {
+    get status() {
+      return { memory: memoryStatus(holders) };
+    },
+  });
   view.status = () => host.status;
   host.transactionClient = client.homeDoor;
 
@@ -184,7 +192,7 @@ async function openStorage(
     onFailure: onFatal,
   });
   diskSpace.backlogBytes = () => store.pendingWriteBytes + objects.pendingWriteBytes;
-  if (guard !== undefined) guard.backlog = { wal, store };
+  if (guard !== undefined) guard.backlog = { wal, store, engine };
   const notebook = new NodeMetadata(engine, clock);
   const close = async (): Promise<void> => {
     try {

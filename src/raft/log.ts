@@ -307,6 +307,11 @@ export class RaftLog {
     this.snapshot = snapshot;
   }
 
+  /** The data of all entries in memory. */
+  get allDataBytes(): number {
+    return this.heldBytes;
+  }
+
   /** Returns the first index from which the entries take at most `maxBytes`, including their overhead. */
   indexForTrailingBytes(maxBytes: number): number {
     let index = this.firstIndex;

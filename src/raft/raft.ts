@@ -396,6 +396,11 @@ export class Raft {
     return this.replica.log.term(index);
   }
 
+  /** The data of the log entries in memory. */
+  get logDataBytes(): number {
+    return this.replica.log.allDataBytes;
+  }
+
   /** The first index such that the entries from it on take at most about `maxBytes` of memory. */
   indexForTrailingBytes(maxBytes: number): number {
     return this.replica.log.indexForTrailingBytes(maxBytes);

@@ -69,6 +69,16 @@ t.test('the exporter has the metrics of all nodes and of the cluster', async (t)
   t.match(await cluster.output('metrics', 'n2'), /^ringraft_wal_sync_seconds_count\{.*node="n2".*\} [1-9]/m);
 });
 
+t.test('the metrics and kvctl status say what the memory of a node is made of', async (t) => {
+  const { nodes } = JSON.parse(await cluster.output('status', '-o', 'json'));
+  const [{ memoryBytes, memoryParts, engine }] = nodes;
+  const parts: readonly number[] = Object.values(memoryParts);
+  t.ok(parts.reduce((sum, bytes) => sum + bytes) >= memoryBytes, 'nothing is left out');
+  t.ok(memoryParts.heapBytes > 0 && memoryParts.logEntryBytes > 0);
+  t.equal(memoryParts.writeBufferBytes > 0, engine === 'rocksdb');
+  t.equal((await scrape()).match(/^ringraft_memory_part_bytes\{.*part="value_cache".*\} \d+$/gm)?.length, 3);
+});
+
 t.test('the console serves its page, and shows a healthy cluster', async (t) => {
   t.match(await (await fetch(ui.url)).text(), '<title>Ringraft');
   const look = await untilEvent<PollResult>('looks', 'look', (seen) => seen.cluster?.health === 'healthy');

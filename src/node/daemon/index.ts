@@ -10,6 +10,7 @@ export { checkMaxLevel } from './max-level.js';
 export * from './members.js';
 export * from './memory.js';
 export * from './memory-guard.js';
+export * from './memory-parts.js';
 export * from './memory-plan.js';
 export { runMultiProcess } from './multi-process.js';
 export * from './node-config.js';

@@ -11,9 +11,12 @@
  * 3. However full memory is, replicas accept small appends and an occasional large one, because deletes must get
  *    through the log.
  * 4. Full collections take at most a fifth of the time, or half of it close to the limit.
+ * 5. The engine's indexes and filters, which grow with the data, count against the limit. Beyond their own share they
+ *    take memory from the value cache, and then from writes. Deletes, and replicas that move away, make them smaller.
  */
 import type { Clock, Logger } from '../../base/index.js';
 import { formatBytes } from '../../base/text/index.js';
+import type { Engine } from '../../storage/engine/index.js';
 import type { MemoryAdmission } from '../multiraft/index.js';
 
 export type MemoryLimits = {
@@ -22,6 +25,10 @@ export type MemoryLimits = {
   readonly markBytes: number;
   /** The memory held by a nearly idle node with full caches, without the overhead of the value cache. */
   readonly restingBytes: number;
+  /** The size of the value cache while the engine's indexes and filters are within their share. */
+  readonly cacheBytes: number;
+  /** The share of the engine's indexes and filters. */
+  readonly tableIndexBytes: number;
   /**
    * The limit on accepted, unanswered writes. Each is in memory several times: as a message, as an entry, and once per
    * follower.
@@ -35,11 +42,12 @@ export type MemoryLimits = {
 
 /**
  * The places where entries pile up in a follower whose disk is slower than the majority's, and the value cache's
- * overhead.
+ * overhead, and the engine's indexes.
  */
 export type Backlog = {
   readonly wal: { readonly writingSinceMs: number | undefined };
   readonly store: { readonly pendingWriteBytes: number; readonly cacheOverheadBytes: number };
+  readonly engine: Pick<Engine, 'memoryUse'>;
 };
 
 export type MemoryGauge = {
@@ -66,6 +74,10 @@ const idlePauseMs = 1000;
 const maxSmallAppendBytes = 16 * 1024;
 const largeAppendEveryMs = 250;
 const warnEveryMs = 60_000;
+const weighIndexesEveryMs = 1000;
+/** The cache shrinks in steps of this fraction, so that not every flush and compaction resizes it. */
+const cacheStep = 1 / 16;
+const minCachePart = 0.25;
 
 export class MemoryGuard implements MemoryAdmission {
   private pressure: Pressure = 'roomy';
@@ -80,6 +92,12 @@ export class MemoryGuard implements MemoryAdmission {
   private unlogged: { sinceMs: number | undefined; bytes: number } = { sinceMs: undefined, bytes: 0 };
   /** The log and store of the node's current incarnation. */
   backlog: Backlog | undefined;
+  cachePart = 1;
+  /** Called when `cachePart` has changed. */
+  onCachePart: (() => void) | undefined;
+  /** The engine's indexes and filters beyond their share. */
+  private excessIndexBytes = 0;
+  private weighedMs = Number.NEGATIVE_INFINITY;
 
   constructor(
     private readonly parts: MemoryGuardParts,
@@ -97,8 +115,24 @@ export class MemoryGuard implements MemoryAdmission {
 
   /** Starts the periodic check, which runs for the lifetime of the process. */
   start(): void {
+    this.weighIndexes();
     this.look();
     this.parts.clock.after(checkIntervalMs, () => this.start());
+  }
+
+  private weighIndexes(): void {
+    const nowMs = this.parts.clock.nowMs();
+    if (nowMs - this.weighedMs < weighIndexesEveryMs) return;
+    const use = this.backlog?.engine.memoryUse?.();
+    if (use === undefined) return;
+    this.weighedMs = nowMs;
+    const { cacheBytes, tableIndexBytes } = this.bound;
+    this.excessIndexBytes = Math.max(0, use.tableIndexBytes - tableIndexBytes);
+    const steps = Math.ceil(this.excessIndexBytes / Math.max(1, cacheBytes * cacheStep));
+    const cachePart = Math.max(minCachePart, 1 - steps * cacheStep);
+    if (cachePart === this.cachePart) return;
+    this.cachePart = cachePart;
+    this.onCachePart?.();
   }
 
   refusalOf(bytes: number, inflightBytes: number): string | undefined {
@@ -165,7 +199,8 @@ export class MemoryGuard implements MemoryAdmission {
     const residentBytes = gauge.residentBytes();
     if (residentBytes < markBytes) return 'roomy';
     // The cache's overhead is allowed for, because refusing writes does not reduce it.
-    if (gauge.heldBytes() <= restingBytes + (this.backlog?.store.cacheOverheadBytes ?? 0)) return 'roomy';
+    const overheadBytes = this.backlog?.store.cacheOverheadBytes ?? 0;
+    if (gauge.heldBytes() + this.excessIndexBytes <= restingBytes + overheadBytes) return 'roomy';
     return residentBytes < (markBytes + boundBytes) / 2 ? 'full' : 'tight';
   }
 
@@ -181,7 +216,12 @@ export class MemoryGuard implements MemoryAdmission {
     if (clock.nowMs() - this.warnedMs < warnEveryMs) return;
     this.warnedMs = clock.nowMs();
     const { boundBytes } = this.bound;
-    const fields = { boundBytes, residentBytes: gauge.residentBytes(), heldBytes: gauge.heldBytes() };
+    const fields = {
+      boundBytes,
+      residentBytes: gauge.residentBytes(),
+      heldBytes: gauge.heldBytes(),
+      ...this.backlog?.engine.memoryUse?.(),
+    };
     logger.warn(fields, 'memory is at its limit: writes get BUSY until usage falls');
   }
 }

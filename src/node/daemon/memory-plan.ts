@@ -187,6 +187,8 @@ export function memoryPlan(
     bound: {
       boundBytes,
       markBytes: boundBytes - share(30, 256 * mebibyte),
+      cacheBytes: store.cacheBytes,
+      tableIndexBytes: share(5, freeBytes),
       maxInflightBytes: share(3, 64 * mebibyte),
       maxUnloggedBytes: share(4, 128 * mebibyte),
       maxPendingWriteBytes,

@@ -24,7 +24,7 @@ import { foundingView, type LocalMap } from './map/local-map.js';
 import type { Work } from './operations/work-meter.js';
 import { stopGracefully } from './replicas/graceful-stop.js';
 import type { DamagedReplica } from './replicas/open-groups.js';
-import { useBuckets } from './stores.js';
+import { sizeCaches, useBuckets } from './stores.js';
 import type { TransactionClient } from './transactions/lock-resolver.js';
 import {
   buildAdministration,
@@ -232,6 +232,16 @@ export class Host {
   /** Returns the load served since the last call. */
   takeWork(): Work {
     return this.components.times.work.take();
+  }
+
+  /** Follows a change of `MemoryAdmission.cachePart`. */
+  resizeCaches(): void {
+    if (!this.groups.hasEnded) sizeCaches(this.parts, this.maps.current);
+  }
+
+  /** The data of the log entries that all groups keep in memory. */
+  get logEntryBytes(): number {
+    return [...this.groups].reduce((sum, { raft }) => sum + raft.logDataBytes, 0);
   }
 
   /** The CPU time used since the process started. */

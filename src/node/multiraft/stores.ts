@@ -24,12 +24,18 @@ export function storeCounters({
   };
 }
 
+type Stores = Pick<HostParts, 'store' | 'objects' | 'memory'>;
+
+/** Divides the value cache, as far as the memory limit allows it now, among the stores and their buckets. */
+export function sizeCaches({ store, objects, memory }: Stores, { buckets }: ClusterMap): void {
+  shareMemory(store, objects, buckets, memory?.cachePart);
+}
+
 /** Applies the map's buckets to the stores' memory shares, expiry hints and secondary indexes. */
-export function useBuckets(
-  { store, objects }: Pick<HostParts, 'store' | 'objects'>,
-  { buckets, epoch }: ClusterMap,
-): void {
-  shareMemory(store, objects, buckets);
+export function useBuckets(stores: Stores, map: ClusterMap): void {
+  const { store } = stores;
+  const { buckets, epoch } = map;
+  sizeCaches(stores, map);
   store.hints.useBuckets(buckets);
   store.indexes.use(wantedIndexes(buckets), epoch);
 }

@@ -1,6 +1,6 @@
 /** Defines the Prometheus metrics of a node. A value that only grows is a counter, and its name ends in `_total`. */
 import type { LatencySnapshot } from '../../base/index.js';
-import type { NodeStatus, ShardStatus } from '../wire/index.js';
+import { type NodeStatus, namedMemoryParts, type ShardStatus } from '../wire/index.js';
 
 type Labels = Readonly<Record<string, string>>;
 type Note<Value> = (name: string, help: string, value: Value, labels?: Labels) => void;
@@ -105,6 +105,8 @@ function noteProgram({ memory, startedAtMs, version }: NodeStatus, { gauge }: Me
   gauge('up', upHelp, 1);
   gauge('resident_memory_bytes', 'Resident memory of the process', memory.residentBytes);
   gauge('heap_used_bytes', 'Used JavaScript heap', memory.heapBytes);
+  for (const [name, bytes] of namedMemoryParts(memory.parts))
+    gauge('memory_part_bytes', 'What the resident memory is made of', bytes, { part: name.replaceAll(' ', '_') });
   gauge('start_time_seconds', 'When the node started, since 1970', startedAtMs / 1000);
   gauge('build_info', 'Always 1; the version is a label', 1, { version });
 }

@@ -8,6 +8,7 @@ import type { DigestAnswer, NodeComparisons, ReplicaDifference } from './compari
 import type { ComparedDiskSpeed } from './disk-speed.js';
 import type { Credentials } from './expiries.js';
 import type { LastBackup } from './last-backup.js';
+import type { MemoryParts } from './memory-parts.js';
 import type { FollowedMirror, InspectedSource } from './mirror-sources.js';
 import type { BucketUse } from './quotas.js';
 import type { RecoveryAnswer, RecoveryRequest } from './recovery.js';
@@ -120,7 +121,8 @@ export type NodeStatus = {
   readonly disk?: { readonly state: FreeSpaceState; readonly freeBytes: number; readonly reserveBytes: number };
   /** The storage engine: rocksdb or classic-level. Older nodes omit it. */
   readonly engine?: string;
-  readonly memory: { readonly residentBytes: number; readonly heapBytes: number };
+  /** `heapBytes` is the used heap. Older nodes omit `parts`. */
+  readonly memory: { readonly residentBytes: number; readonly heapBytes: number; readonly parts?: MemoryParts };
   /** Older nodes omit it. */
   readonly uptimeMs?: number;
   /** Every other node of the cluster. Older nodes omit it. */

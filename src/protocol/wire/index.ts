@@ -26,6 +26,7 @@ export * from './lineage.js';
 export * from './loads.js';
 export * from './management.js';
 export * from './map-branches.js';
+export * from './memory-parts.js';
 export * from './merging.js';
 export * from './message-parts.js';
 export * from './mirror-sources.js';

@@ -109,6 +109,14 @@ export type SeparatedValues = {
  */
 export type Skipping = { readonly maxBytes: number; readonly onSkipped: (at: number, bytes: number) => void };
 
+export type EngineMemoryUse = {
+  /** All memtables, including those that are being flushed or that an iterator still reads. */
+  readonly writeBufferBytes: number;
+  readonly blockCacheBytes: number;
+  /** The indexes and filters of the open table files. They grow with the data, outside the block cache. */
+  readonly tableIndexBytes: number;
+};
+
 export type Engine = {
   readonly name: string;
   open(): Promise<void>;
@@ -132,6 +140,8 @@ export type Engine = {
   iterate(range: EngineRange): EngineIterator;
   /** The current table files. A compaction may remove a listed file at any moment. */
   tables(): readonly EngineTable[];
+  /** The memory that the engine holds now. Absent, or undefined, if it cannot tell or is not open. */
+  readonly memoryUse?: () => EngineMemoryUse | undefined;
   /** Samples of deleted keys. Absent if deletions leave no tombstones in this engine. */
   readonly deletions?: Deletions;
   /** The value files. Absent if all values are in the tree. */

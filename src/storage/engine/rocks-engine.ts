@@ -15,6 +15,7 @@ import type {
   EngineCallback,
   EngineIterator,
   EngineMemory,
+  EngineMemoryUse,
   EnginePair,
   EngineRange,
   EngineTable,
@@ -264,6 +265,16 @@ class RocksEngine implements Engine {
     };
     return new RocksRangeIterator(this.db.iterator(options), keysOnly, this.batches);
   }
+
+  readonly memoryUse = (): EngineMemoryUse | undefined => {
+    if (this.level === undefined) return undefined;
+    const bytesOf = (property: string): number => Number(this.db.getProperty(`rocksdb.${property}`));
+    return {
+      writeBufferBytes: bytesOf('size-all-mem-tables'),
+      blockCacheBytes: bytesOf('block-cache-usage'),
+      tableIndexBytes: bytesOf('estimate-table-readers-mem'),
+    };
+  };
 
   tables(): readonly EngineTable[] {
     return [...this.db.getProperty('rocksdb.sstables').matchAll(tableLine)].map(

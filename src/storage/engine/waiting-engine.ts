@@ -162,6 +162,7 @@ export class WaitingEngine implements Engine {
 
   getMany: Engine['getMany'] = (keys, callback, skipping) => this.engine.getMany(keys, callback, skipping);
   iterate: Engine['iterate'] = (range) => this.engine.iterate(range);
+  memoryUse = () => this.engine.memoryUse?.();
   tables: Engine['tables'] = () => this.engine.tables();
   compactRange: Engine['compactRange'] = (gte, lt) => this.engine.compactRange(gte, lt);
   approximateBytes: Engine['approximateBytes'] = (gte, lt) => this.engine.approximateBytes(gte, lt);

@@ -153,6 +153,7 @@ export class SeparatingEngine implements Engine {
 
   getMany: Engine['getMany'] = (keys, callback, skipping) => this.reads.getMany(keys, callback, skipping);
   iterate: Engine['iterate'] = (range) => this.reads.iterate(range);
+  memoryUse = () => this.parts.tree.memoryUse?.();
   tables: Engine['tables'] = () => this.parts.tree.tables();
   compactRange: Engine['compactRange'] = (gte, lt) => this.parts.tree.compactRange(gte, lt);
   approximateBytes: Engine['approximateBytes'] = (gte, lt) => this.parts.tree.approximateBytes(gte, lt);

@@ -4,13 +4,14 @@
  */
 
 import { type NodeId, systemShardId } from '../../base/index.js';
-import type {
-  ClusterMapAnswer,
-  ClusterView,
-  MapBucket,
-  MapChange,
-  MapNode,
-  MoveView,
+import {
+  type ClusterMapAnswer,
+  type ClusterView,
+  type MapBucket,
+  type MapChange,
+  type MapNode,
+  type MoveView,
+  namedMemoryParts,
 } from '../../protocol/wire/index.js';
 import type { Availability, ClusterFinding, SurveyedNode } from '../health/index.js';
 import {
@@ -87,6 +88,7 @@ function nodeNews(
     leaders: onRing?.filter(({ role }) => role === 'leader').length ?? null,
     operationsPerSecond: rate === undefined ? null : Math.floor(rate.reads + rate.writes),
     memoryBytes: status?.memory.residentBytes ?? null,
+    memoryParts: namedMemoryParts(status?.memory.parts),
     diskFreeBytes: status?.disk?.freeBytes ?? managed?.facts?.diskFreeBytes ?? null,
     version: status?.version ?? null,
     uptimeMs: status?.uptimeMs ?? null,

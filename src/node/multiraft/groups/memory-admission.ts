@@ -6,5 +6,7 @@ export type MemoryAdmission = {
   refusalOf(bytes: number, inflightBytes: number): string | undefined;
   /** Whether a follower may accept these entries. If not, it drops them and the leader resends them. */
   takesEntries(entries: readonly Pick<Entry, 'data'>[]): boolean;
+  /** The fraction of its configured size that the value cache may have now. */
+  readonly cachePart: number;
   readonly counters: Readonly<Record<string, number>>;
 };

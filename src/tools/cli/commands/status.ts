@@ -2,7 +2,13 @@
 import { highest, type NodeId } from '../../../base/index.js';
 import { formatBytes, shortList } from '../../../base/text/index.js';
 import { checkCredentials } from '../../../client/connection/index.js';
-import type { ComparedDiskSpeed, LastBackup, NodeStatus, ReplicaDifference } from '../../../protocol/wire/index.js';
+import type {
+  ComparedDiskSpeed,
+  LastBackup,
+  MemoryParts,
+  NodeStatus,
+  ReplicaDifference,
+} from '../../../protocol/wire/index.js';
 import {
   type CredentialFinding,
   judgeBackup,
@@ -31,6 +37,7 @@ import { type Command, flag } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { engineLine } from '../parts/engine-line.js';
 import { findingText, warningLines } from '../parts/findings.js';
+import { memoryLine, memoryTable } from '../parts/memory-lines.js';
 import { differenceText } from '../parts/replica-differences.js';
 
 type NodeRow = {
@@ -38,6 +45,8 @@ type NodeRow = {
   readonly running: boolean;
   readonly pid: number | null;
   readonly memoryBytes: number | null;
+  /** Absent if the node is down or runs an older release. */
+  readonly memoryParts?: MemoryParts;
   readonly replicas: number;
   readonly leaders: number;
   readonly maxLagEntries: number;
@@ -98,6 +107,7 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null): NodeRow {
     running: true,
     pid: status.pid,
     memoryBytes: status.memory.residentBytes,
+    ...(status.memory.parts && { memoryParts: status.memory.parts }),
     replicas: status.shards.length,
     leaders: leading.length,
     maxLagEntries: highest(
@@ -268,7 +278,9 @@ function verdictLine({ state, sentence }: Verdict, colors: Colors): string {
   return `${sentence.replace(/^\w+:/, (word) => color(word))}\n`;
 }
 
-function drawn(found: Found, withShards: boolean, colors: Colors): string {
+type Wanted = { readonly withShards: boolean; readonly withMemory: boolean };
+
+function drawn(found: Found, { withShards, withMemory }: Wanted, colors: Colors): string {
   const { cluster, leaderless, nodes, shards, lastBackup, expiryWarnings } = found;
   const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
   const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
@@ -282,6 +294,7 @@ function drawn(found: Found, withShards: boolean, colors: Colors): string {
     verdictLine(found.verdict, colors),
     `cluster ${cluster}, ${led}\n`,
     drawNodes(nodes, colors),
+    withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
     engineLine(nodes),
     withShards ? drawShards(shards, colors) : '',
     backupLine(lastBackup, colors),
@@ -298,12 +311,15 @@ export const status: Command = {
   describe:
     'Show the health of nodes and shards (exit code 1 if a node is down, a shard has no leader, or a replica is rebuilding or has diverged)',
   builder: (parser) =>
-    parser.option('shards', { type: 'boolean', describe: 'Also list every shard with its replicas' }),
+    parser
+      .option('shards', { type: 'boolean', describe: 'Also list every shard with its replicas' })
+      .option('memory', { type: 'boolean', describe: 'Show what the memory of every node is made of' }),
   async run(context, args) {
     const { out, env } = context.io;
     const found = await look(context);
     const isJson = context.args.output === 'json';
-    await write(out, isJson ? json(found) : drawn(found, flag(args, 'shards'), colorsFor(out, env)));
+    const wanted = { withShards: flag(args, 'shards'), withMemory: flag(args, 'memory') };
+    await write(out, isJson ? json(found) : drawn(found, wanted, colorsFor(out, env)));
     return found.healthy ? exitCodes.ok : exitCodes.error;
   },
 };

@@ -18,6 +18,7 @@ export type NodeSummary = {
   readonly leaders: number | null;
   readonly operationsPerSecond: number | null;
   readonly memoryBytes: number | null;
+  readonly memoryParts: readonly (readonly [name: string, bytes: number])[];
   readonly diskFreeBytes: number | null;
   readonly version: string | null;
   readonly uptimeMs: number | null;

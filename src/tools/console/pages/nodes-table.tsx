@@ -21,7 +21,14 @@ const columns: readonly Column[] = [
   { title: 'Operations/s', show: ({ operationsPerSecond }) => figure(operationsPerSecond) },
   { title: 'Leaders', show: ({ leaders }) => figure(leaders) },
   { title: 'Replicas', show: ({ replicas }) => figure(replicas) },
-  { title: 'Memory', show: ({ memoryBytes }) => figure(memoryBytes, bytesText) },
+  {
+    title: 'Memory',
+    show: ({ memoryBytes, memoryParts }) => (
+      <span title={memoryParts.map(([name, bytes]) => `${name}: ${bytesText(bytes)}`).join('\n')}>
+        {figure(memoryBytes, bytesText)}
+      </span>
+    ),
+  },
   { title: 'Disk free', show: ({ diskFreeBytes }) => figure(diskFreeBytes, bytesText) },
   { title: 'Up for', show: ({ uptimeMs }) => figure(uptimeMs, ageText) },
   { title: 'Version', show: ({ version }) => version ?? '–' },

@@ -26,7 +26,10 @@ function fixture() {
   };
   const bound = { boundBytes: 256 * mebibyte, markBytes: 200 * mebibyte, restingBytes: 90 * mebibyte };
   const limits = { maxInflightBytes: 1000, maxUnloggedBytes: mebibyte, maxPendingWriteBytes: mebibyte };
-  const guard = new MemoryGuard({ clock, logger: silentLogger, gauge }, { ...bound, ...limits });
+  const guard = new MemoryGuard(
+    { clock, logger: silentLogger, gauge },
+    { ...bound, ...limits, cacheBytes: 32 * mebibyte, tableIndexBytes: 8 * mebibyte },
+  );
   guard.start();
   const set = (now: Partial<typeof mebibytes>): Promise<void> => {
     Object.assign(mebibytes, now);
@@ -58,7 +61,7 @@ test('writes are refused at the limit, and accepted again although the C library
 test('the slots and policies of a full cache do not keep writes out', async (t) => {
   const { guard, set } = fixture();
   const store = { pendingWriteBytes: 0, cacheOverheadBytes: 30 * mebibyte };
-  guard.backlog = { wal: { writingSinceMs: undefined }, store };
+  guard.backlog = { engine: {}, wal: { writingSinceMs: undefined }, store };
   await set({ resident: 210, alive: 120 });
   t.is(guard.refusalOf(10, 0), undefined);
   await set({ alive: 121 });
@@ -86,6 +89,7 @@ test('near the limit replicas accept small appends, and occasionally a large one
 test('entries do not pile up behind a slow log or a slow engine', (t) => {
   const { guard } = fixture();
   const backlog = {
+    engine: {},
     wal: { writingSinceMs: 1 as number | undefined },
     store: { pendingWriteBytes: 0, cacheOverheadBytes: 0 },
   };
@@ -98,4 +102,34 @@ test('entries do not pile up behind a slow log or a slow engine', (t) => {
   t.deepEqual(taken(), [true, true, true]);
   backlog.store.pendingWriteBytes = 2 * mebibyte;
   t.deepEqual(taken(), [true, false, false]);
+});
+
+function withIndexes() {
+  const { clock, guard, set } = fixture();
+  const use = { writeBufferBytes: 0, blockCacheBytes: 0, tableIndexBytes: 0 };
+  const store = { pendingWriteBytes: 0, cacheOverheadBytes: 0 };
+  guard.backlog = { wal: { writingSinceMs: undefined }, store, engine: { memoryUse: () => use } };
+  const setIndexes = (mebibytes: number): Promise<void> => {
+    use.tableIndexBytes = mebibytes * mebibyte;
+    return clock.advance(2000);
+  };
+  return { guard, set, setIndexes };
+}
+
+test("the value cache gives way to the engine's indexes, down to a quarter, and grows again", async (t) => {
+  const { guard, setIndexes } = withIndexes();
+  const parts: number[] = [];
+  guard.onCachePart = () => parts.push(guard.cachePart);
+  for (const mebibytes of [8, 23, 24, 100, 200, 0]) await setIndexes(mebibytes);
+  t.deepEqual(parts, [0.5, 0.25, 1]);
+});
+
+test('indexes that fill the memory stop writes until they shrink', async (t) => {
+  const { guard, set, setIndexes } = withIndexes();
+  await setIndexes(60);
+  t.is(guard.refusalOf(10, 0), undefined);
+  await set({ resident: 210 });
+  t.regex(guard.refusalOf(10, 0) ?? '', /at the bound of its memory/);
+  await setIndexes(40);
+  t.is(guard.refusalOf(10, 0), undefined);
 });

@@ -53,3 +53,28 @@ test('the newest backup that a node knows is shown, as a warning after 26 hours'
   t.is(await lineOf({ lastBackup: null }, aged(40), aged(26)), 'last good backup: 26 h ago, in "/b/"');
   t.is(await lineOf(aged(27)), 'warning: last good backup: 27 h ago, in "/b/"');
 });
+
+test('the memory of the largest node is explained, and with --memory that of every node', async (t) => {
+  const parts = {
+    programBytes: 50e6,
+    heapBytes: 40e6,
+    valueCacheBytes: 30e6,
+    logEntryBytes: 2e6,
+    bufferBytes: 9e6,
+    otherBytes: 7e6,
+  };
+  const rocks = { ...parts, writeBufferBytes: 16e6, blockCacheBytes: 8e6, tableIndexBytes: 60e6 };
+  const nodes = [
+    { memory: { residentBytes: 138e6, heapBytes: 1, parts } },
+    { memory: { residentBytes: 222e6, heapBytes: 1, parts: rocks } },
+  ];
+  t.regex(
+    (await status(nodes)).text,
+    /^memory of n2: program 50.* MB, .*, indexes and filters 60.* MB, other 7.* MB$/m,
+  );
+  const { text } = await status(nodes, '--memory');
+  t.regex(text, /^NODE +PROGRAM +HEAP +VALUE CACHE .* INDEXES AND FILTERS +OTHER$/m);
+  t.regex(text, /^n1 +50.* MB( +-){3} +7.* MB\nn2 +50.* 60.* MB +7.* MB\nn3( +-){9}$/m);
+  t.deepEqual(JSON.parse((await status(nodes, '-o', 'json')).text).nodes[1].memoryParts, rocks);
+  t.notRegex((await status([])).text, /memory of/);
+});

@@ -10,6 +10,7 @@ import { seededRandom } from '../../src/base/index.js';
 import { unpackedPackages } from '../../src/harness/benchmarks/debian-packages.js';
 import { connectEtcd } from '../../src/harness/benchmarks/etcd/client.js';
 import { EtcdPeer } from '../../src/harness/benchmarks/etcd/peer.js';
+import type { PeerClient } from '../../src/harness/benchmarks/peer.js';
 import { serverPrograms } from '../../src/harness/benchmarks/server-programs.js';
 import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import { withProgress } from './progress.js';
@@ -32,6 +33,23 @@ async function timed(program: string, args: readonly string[]): Promise<number> 
   return performance.now() - beganMs;
 }
 
+/** Writes the keys in [`first`, `end`). */
+export async function loadEtcd(
+  client: PeerClient,
+  first: number,
+  end: number,
+  value: Buffer,
+  onDone?: (keys: number) => void,
+): Promise<void> {
+  await inPieces({ count: end - first, perPiece: keysPerBatch, atOnce: batchesInFlight }, async (from, to) => {
+    await client.putMany(
+      Array.from({ length: to - from }, (_, at) => numberedKey('data', first + from + at)),
+      value,
+    );
+    onDone?.(to - from);
+  });
+}
+
 /** Returns undefined if etcd is neither installed nor obtainable. */
 export async function etcdSnapshot(
   root: string,
@@ -49,15 +67,7 @@ export async function etcdSnapshot(
     const { servers } = await peer.start({ directory, shards: 0 });
     const client = await connectEtcd(servers);
     const value = randomValue(valueBytes, seededRandom(1));
-    await withProgress('loading etcd', keys, (onDone) =>
-      inPieces({ count: keys, perPiece: keysPerBatch, atOnce: batchesInFlight }, async (from, to) => {
-        await client.putMany(
-          Array.from({ length: to - from }, (_, at) => numberedKey('data', from + at)),
-          value,
-        );
-        onDone(to - from);
-      }),
-    );
+    await withProgress('loading etcd', keys, (onDone) => loadEtcd(client, 0, keys, value, onDone));
     await client.close();
     const file = join(directory, 'snapshot.db');
     const saveMs = await timed(join(clients as string, 'usr/bin/etcdctl'), [

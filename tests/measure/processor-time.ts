@@ -1,4 +1,4 @@
-/** CPU time of other processes, from /proc (Linux alone has it). */
+/** CPU time, disk writes and memory of other processes, from /proc (Linux alone has it). */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { UsageError } from './options.js';
@@ -32,3 +32,11 @@ export function threadSeconds(pid: number): number {
   };
   return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + nanoseconds(thread), 0) / 1e9;
 }
+
+const figureIn = (pid: number, file: string, name: string): number =>
+  Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(readFileSync(`/proc/${pid}/${file}`, 'utf8'))?.[1]);
+
+/** The bytes that a process has caused to be written to storage since its start. */
+export const diskBytesWritten = (pid: number): number => figureIn(pid, 'io', 'write_bytes');
+
+export const peakResidentBytes = (pid: number): number => 1024 * figureIn(pid, 'status', 'VmHWM');

@@ -247,7 +247,7 @@ export class StateMachine {
   async openShard(shardId: ShardId, leases?: LeaseTable): Promise<ShardPosition> {
     const shard = this.putNewShard(shardId);
     shard.isLeaving = true;
-    const isWhole = await this.replacer.resume(shard);
+    const isWhole = !(await this.isInterrupted(shardId)) || (await this.replacer.resume(shard));
     this.buckets.noteOpened(shardId);
     try {
       await this.load(shard, leases);

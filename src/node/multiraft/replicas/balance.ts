@@ -1,12 +1,15 @@
 /**
  * Leader balancing. A leader that is not its shard's preferred one transfers leadership once the preferred replica is
- * alive and has caught up. Transfers run one at a time, so that a returning node is not flooded.
+ * alive and has caught up. Transfers are spread over several steps, so that a returning node is not flooded.
  */
 import { type Logger, type NodeId, noReplica, type ReplicaId } from '../../../base/index.js';
 import type { Group } from '../groups/group.js';
 
 /** The maximum lag of a transfer's target. The transfer itself replicates the remaining entries. */
 const nearlyCaughtUpEntries = 64;
+
+/** The share of a node's replicas that one step may transfer, so that balancing takes as long with many shards as with few. */
+const sharePerStep = 1 / 16;
 
 /** A leader accepts no writes while it waits for the target, so the target must be responsive and nearly caught up. */
 function mayTakeOver({ raft }: Group, replica: ReplicaId): boolean {
@@ -15,13 +18,14 @@ function mayTakeOver({ raft }: Group, replica: ReplicaId): boolean {
   return raft.lastIndex - target.matchIndex <= nearlyCaughtUpEntries;
 }
 
-/** Starts at most one transfer, and none to an unfit node. Returns the affected group. */
+/** Starts the transfers of one step, and none to an unfit node. Returns the affected groups. */
 export function balanceLeaders(
-  groups: Iterable<Group>,
+  groups: Iterable<Group> & { readonly size: number },
   nowMs: number,
   logger: Logger,
   isUnfit: (node: NodeId) => boolean = () => false,
-): Group | undefined {
+): readonly Group[] {
+  const moved: Group[] = [];
   for (const group of groups) {
     const { raft } = group;
     if (!raft.isLeader) continue;
@@ -32,9 +36,10 @@ export function balanceLeaders(
     if (raft.transferLeadership(preferredLeader, nowMs) !== 'started') continue;
     group.handOverTries.note(raft.currentTerm, nowMs);
     logger.debug({ shardId: group.shardId, to: group.preferredNode }, 'transferring leadership to the preferred node');
-    return group;
+    moved.push(group);
+    if (moved.length + 1 > sharePerStep * groups.size) break;
   }
-  return undefined;
+  return moved;
 }
 
 /**

@@ -45,8 +45,8 @@ export class Placement {
     if (nowMs < this.dueMs || groups.isParting) return;
     const hasChanged = replicas.step(nowMs);
     const moved = balanceLeaders(groups, nowMs, logger, isUnfit);
-    if (moved !== undefined) groups.mark(moved);
-    this.dueMs = nowMs + (hasChanged || moved !== undefined ? busyIntervalMs : idleIntervalMs);
+    for (const group of moved) groups.mark(group);
+    this.dueMs = nowMs + (hasChanged || moved.length > 0 ? busyIntervalMs : idleIntervalMs);
     const reports = replicas.reports();
     if (reports.length === 0) return;
     this.dueMs = Math.min(this.dueMs, nowMs + reportIntervalMs);

@@ -33,7 +33,7 @@ class Leader {
   /** Runs the check ten times a second, as a node does. */
   run(untilMs: number): void {
     for (; this.nowMs < untilMs; this.nowMs += 100) {
-      balanceLeaders([this.group as unknown as Group], this.nowMs, silent as never);
+      balanceLeaders(new Set([this.group as unknown as Group]), this.nowMs, silent as never);
     }
   }
 }
@@ -43,6 +43,14 @@ test('a preferred replica that does not take over, because its disk is full, is 
   leader.run(400_000);
   t.deepEqual(leader.asked.slice(0, 5), [0, 5000, 15_000, 35_000, 75_000]);
   t.is(leader.asked.length, 4 + Math.ceil((400_000 - 75_000) / 60_000));
+});
+
+test('one step transfers a sixteenth of the replicas of a node, and at least one', (t) => {
+  const transfersOf = (replicas: number): number => {
+    const groups = new Set(Array.from({ length: replicas }, () => new Leader().group as unknown as Group));
+    return balanceLeaders(groups, 0, silent as never).length;
+  };
+  t.deepEqual([3, 17, 32, 513].map(transfersOf), [1, 1, 2, 32]);
 });
 
 test('in another term the preferred replica is asked at once', (t) => {

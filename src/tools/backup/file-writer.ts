@@ -6,7 +6,6 @@ import { type BackupFile, type FileContent, fileOf } from './manifest.js';
 
 /** The uncompressed size at which a file is closed. */
 const fileBytes = 8 * 1024 * 1024;
-const bucketPattern = /^\{"bucket":(\d+)/gm;
 
 export const sha256Of = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
@@ -17,10 +16,21 @@ class PendingFile {
   records = 0;
 
   add(lines: Buffer, records: number): Promise<void> {
-    for (const [, id] of lines.toString('latin1').matchAll(bucketPattern)) this.buckets.add(Number(id));
+    this.noteBuckets(lines.toString('latin1'));
     this.lineBytes += lines.length;
     this.records += records;
     return this.writer.write(lines);
+  }
+
+  /** Lines of one bucket come in long runs, which a search for the next other bucket skips. */
+  private noteBuckets(text: string): void {
+    let pattern = /(?:^|\n)\{"bucket":(\d+)/g;
+    for (let found = pattern.exec(text); found !== null; found = pattern.exec(text)) {
+      const { lastIndex } = pattern;
+      this.buckets.add(Number(found[1]));
+      pattern = new RegExp(`\\n\\{"bucket":(?!${found[1]},)(\\d+)`, 'g');
+      pattern.lastIndex = lastIndex;
+    }
   }
 
   end(): Promise<Buffer> {

@@ -9,11 +9,14 @@ export type GzipWriter = {
   end(): Promise<Buffer>;
 };
 
+/** zlib returns from its thread for each chunk of output. */
+const chunkSize = 256 * 1024;
+
 /** One object, so that the simulation, which has no threads, can replace its methods. */
 export const gzip = {
   /** Compresses piece by piece: a whole file at once takes a core from nodes on the same machine for too long. */
   begin(): GzipWriter {
-    const stream = createGzip({ level: 4 });
+    const stream = createGzip({ level: 4, chunkSize });
     const compressed = buffer(stream);
     return {
       write: (bytes) =>
@@ -25,5 +28,5 @@ export const gzip = {
     };
   },
 
-  decompress: (bytes: Buffer): Promise<Buffer> => promisify(gunzip)(bytes),
+  decompress: (bytes: Buffer): Promise<Buffer> => promisify(gunzip)(bytes, { chunkSize }),
 };

@@ -117,18 +117,17 @@ export class BackupServer {
       this.parts.clock.wallMs(),
       this.usualBytes,
     );
-    return this.pieceOf(lines.map((line) => `${line}\n`).join(''), {
+    return this.pieceOf(Buffer.from(lines.map((line) => `${line}\n`).join('')), {
       records: lines.length,
       ...(next === undefined ? {} : { next }),
       ...(silent.length === 0 ? {} : { silent }),
     });
   }
 
-  private pieceOf(text: string, head: CheckpointPieceHead): BackupAnswer {
+  private pieceOf(lines: Buffer, head: CheckpointPieceHead): BackupAnswer {
     const { bus } = this.parts;
     // The header holds the last key, which can be longer than the usual reserve.
     const maxBytes = bus.maxPayloadBytes - encodeCopyPiece({ ...head, isPacked: true }, emptyBytes).length;
-    const lines = Buffer.from(text);
     if (lines.length <= maxBytes) return { piece: head, lines };
     // A single long record may not fit, because binary data grows by a third as base64 in JSON.
     const packed = gzipSync(lines);

@@ -23,6 +23,7 @@ import {
   type BucketId,
   type Clock,
   emptyBytes,
+  ForegroundPacer,
   isOrderedKey,
   keyAfter,
   mapKey,
@@ -60,10 +61,13 @@ import { PinnedIterator, wholeEngine } from '../records/pinned-iterator.js';
 import { decodeValue, isLive, revisionOfValueAt, type StoredValue, versionsIn } from '../records/stored-values.js';
 import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { isRemoved } from '../records/versions.js';
+import { LineBuffer, maxPlainLineBytes } from './line-buffer.js';
 import { decisionLine, goneLine, keyLine, type LeaseOfLine, leaseLine, lockLine } from './record-lines.js';
 import { settledIn, settledOrderedValue, settledValue } from './settled-keys.js';
 
-const pairsPerRead = 64;
+const pairsPerRead = 256;
+/** About one read of small records. */
+const readAheadBytes = 32 * 1024;
 const changesPerRead = 1000;
 const recentMs = 120_000;
 /**
@@ -73,7 +77,7 @@ const recentMs = 120_000;
 const maxPieceMs = 2000;
 
 export type CheckpointPiece = {
-  readonly lines: string;
+  readonly lines: Buffer;
   readonly records: number;
   /** The position to continue from. Undefined after the last piece. */
   readonly next: string | undefined;
@@ -112,7 +116,8 @@ export type CheckpointParts = {
 type Range = EngineRange & { readonly isOneKey?: boolean };
 
 type IsWanted = (bucketId: BucketId) => boolean;
-type LineOf = (pair: EnginePair) => Promise<string | undefined> | string | undefined;
+/** Returns the line of a pair, if it has one that was not added to `lines` directly. */
+type LineOf = (pair: EnginePair, lines: LineBuffer) => Promise<string | undefined> | string | undefined;
 /** The names of the keys that the `settled` part reports, each with its number within its bucket, from 1. */
 type Settled = ReadonlyMap<string, number>;
 type Leases = {
@@ -134,7 +139,7 @@ export class Checkpoint {
 
   /** Must be called while the engine holds exactly the state to be captured. */
   constructor(private readonly parts: CheckpointParts) {
-    this.iterator = new PinnedIterator(parts.engine, wholeEngine);
+    this.iterator = new PinnedIterator(parts.engine, { ...wholeEngine, readAheadBytes });
   }
 
   get facts(): CheckpointFacts {
@@ -233,15 +238,15 @@ export class Checkpoint {
             const all = dataRange(id, arc.start, arc.end);
             return changed === undefined || isWhole.has(id) ? [all] : (changed.get(id) ?? []);
           });
-        return this.collect(ranges, after, maxBytes, ([key, value]) => {
-          const name = { bucketId: bucketOfDataKey(key), key: userKeyOfDataKey(key) };
-          const isOld = since !== undefined && revisionOfValueAt(value, 0) <= since && !isOrderedKey(name.key);
-          if (isOld && !isWhole.has(name.bucketId)) return undefined;
+        return this.collect(ranges, after, maxBytes, ([key, value], lines) => {
+          const isOld = since !== undefined && revisionOfValueAt(value, 0) <= since;
+          if (isOld && !isWhole.has(bucketOfDataKey(key)) && !isOrderedKey(userKeyOfDataKey(key))) return undefined;
           if (leases.hanging.size + settled.size > 0) {
-            const text = nameOf(name);
+            const text = nameOf(keyNameOf(key));
             if (leases.hanging.has(text) || settled.has(text)) return undefined;
           }
-          return this.lineOfKey(name, decodeValue(value), undefined, since !== undefined);
+          if (maxBytes >= maxPlainLineBytes && lines.addPlain(key, value)) return undefined;
+          return this.lineOfKey(keyNameOf(key), decodeValue(value), undefined, since !== undefined);
         });
       }
     }
@@ -294,13 +299,12 @@ export class Checkpoint {
   ): Promise<CheckpointPiece> {
     const { engine, pace, clock, demand } = this.parts;
     const last = after === undefined ? emptyBytes : Buffer.from(after, 'base64');
-    // Single-key ranges are the recently changed keys of an incremental backup. Reading them does not yield to
-    // foreground load, because a continuous archive must keep up with the writers.
-    const work = new BackgroundWork(clock, ranges[0]?.isOneKey === true ? undefined : demand);
+    // Single-key ranges are the recently changed keys of an incremental backup. Reading them takes a fixed share
+    // of the time under any load, because a continuous archive must keep up with the writers.
+    const work = ranges[0]?.isOneKey === true ? new BackgroundWork(clock) : new ForegroundPacer(clock, demand);
     const untilMs = clock.nowMs() + maxPieceMs;
-    const lines: string[] = [];
-    let bytes = 0;
-    let told: Buffer | undefined;
+    const lines = new LineBuffer();
+    let passed: Buffer | undefined;
     for (const { gte, lt, isOneKey = false } of ranges) {
       if (Buffer.compare(last, lt) >= 0) continue;
       const check = new PairCheck(engine);
@@ -310,15 +314,13 @@ export class Checkpoint {
         await check.check(pairs);
         from = undefined;
         for (const pair of pairs) {
-          const line = await lineOf(pair);
-          from = pair[0];
-          if (line === undefined) continue;
+          const found = lineOf(pair, lines);
+          const line = typeof found === 'object' ? await found : found;
           // A long record may fill a whole message, so the piece ends before it, and it is sent alone in the next one.
-          if (told !== undefined && line.length >= maxBytes) return pieceOf(lines, told);
-          told = from;
-          lines.push(line);
-          bytes += line.length + 1;
-          if (bytes >= maxBytes) return pieceOf(lines, from);
+          if (line !== undefined && lines.records > 0 && line.length >= maxBytes) return pieceOf(lines, passed);
+          if (line !== undefined) lines.add(line);
+          from = passed = pair[0];
+          if (lines.records > 0 && lines.length >= maxBytes) return pieceOf(lines, from);
         }
         await work.rest();
         const readBytes = pairs.reduce((sum, [key, value]) => sum + key.length + value.length, 0);
@@ -423,6 +425,8 @@ export class Checkpoint {
   }
 }
 
+const keyNameOf = (key: Buffer): KeyName => ({ bucketId: bucketOfDataKey(key), key: userKeyOfDataKey(key) });
+
 function rangesByBucket(keys: readonly Buffer[]): ReadonlyMap<BucketId, readonly Range[]> {
   const found = new Map<BucketId, Range[]>();
   for (const key of keys) {
@@ -434,9 +438,9 @@ function rangesByBucket(keys: readonly Buffer[]): ReadonlyMap<BucketId, readonly
   return found;
 }
 
-const pieceOf = (lines: readonly string[], last: Buffer | undefined): CheckpointPiece => ({
-  lines: lines.map((line) => `${line}\n`).join(''),
-  records: lines.length,
+const pieceOf = ({ lines, records }: LineBuffer, last: Buffer | undefined): CheckpointPiece => ({
+  lines,
+  records,
   next: last?.toString('base64'),
 });
 

@@ -30,7 +30,7 @@ export type LeaseOfLine = { readonly name: Buffer; readonly isLegacy: boolean };
 
 export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease?: LeaseOfLine): string {
   if (lease === undefined && stored.expiresAtMs === 0 && versionsIn(stored).length === 0) {
-    // The fast path for nearly all keys: it builds the same line without allocating objects.
+    // This builds the same line without allocating objects.
     const value = bytesText('value', valueIn(stored));
     return `{"bucket":${bucketId},${bytesText('key', userKeyOf(key))},"revision":${stored.revision},${value}}`;
   }

@@ -12,6 +12,7 @@ import {
   encodeRestored,
   KeyChange,
 } from '../../../../src/protocol/wire/index.js';
+import { maxPlainLineBytes } from '../../../../src/storage/state-machine/backups/line-buffer.js';
 import {
   decodeRemovalsFrom,
   encodeRemovalsFrom,
@@ -46,7 +47,7 @@ async function linesOf(
   for (let after: string | undefined; ; ) {
     const piece = await store.copies.read(cut, theShard, { part, after, decided }, maxBytes);
     if (piece === undefined) throw new Error('there is no copy');
-    lines.push(...piece.lines.split('\n').slice(0, -1));
+    lines.push(...piece.lines.toString().split('\n').slice(0, -1));
     if (piece.next === undefined) return lines.map((line) => JSON.parse(line) as Record<string, unknown>);
     after = piece.next;
   }
@@ -70,6 +71,32 @@ test('a copy holds the state at its barrier, in chunks of any size', async (t) =
   t.like(copy, { shardId: theShard, index: 2, term: 1, revision: 200 });
   fixture.store.copies.release(cut);
   t.is(await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [] }, 1), undefined);
+});
+
+test('the fast path writes the same lines as the general one', async (t) => {
+  const texts = Array.from({ length: 256 }, (_, byte) => `a${String.fromCharCode(byte)}`);
+  const commands = [
+    ...texts.map((key) => ({ key, value: '' })),
+    ...texts.map((value, at) => ({ key: `k${at}`, value })),
+    ...[4000, 4090, 5000].map((length) => ({ key: `long-${length}`, value: '"'.repeat(length) })),
+    { key: 'far', kind: CommandKind.Restore, revision: 10 ** 14 - 2 },
+    ...['before', 'power', 'after'].map((key) => ({ key, value: '{"path":"c:\\"}' })),
+  ];
+  const fixture = await started(t, { commands });
+  await takeCopy(fixture);
+  const textOf = async (maxBytes: number): Promise<string> => {
+    let text = '';
+    let after: string | undefined;
+    do {
+      const piece = await fixture.store.copies.read(cut, theShard, { part: 'keys', after, decided: [] }, maxBytes);
+      text += piece?.lines.toString('latin1');
+      after = piece?.next;
+    } while (after !== undefined);
+    return text;
+  };
+  const general = await textOf(maxPlainLineBytes - 1);
+  t.is(general.split('\n').length - 1, commands.length - 1);
+  t.is(await textOf(maxPlainLineBytes), general);
 });
 
 test('a long record gets a chunk of its own', async (t) => {
@@ -170,7 +197,7 @@ test('changes since a backup are unknown once a record of versions forgotten at 
 
 test('a failed read omits nothing when it is retried', async (t) => {
   const nameOf = (at: number): string => `key-${1000 + at}`;
-  const keys = Array.from({ length: 200 }, (_, at) => nameOf(at));
+  const keys = Array.from({ length: 800 }, (_, at) => nameOf(at));
   // These writes give all later revisions the same number of digits, so that all lines are equally long.
   const before = Array.from({ length: 1000 }, () => ({ key: nameOf(0), value: 'v' }));
   const fixture = await started(t, { commands: [...before, ...keys.map((key) => ({ key, value: 'v' }))] });
@@ -189,14 +216,14 @@ test('a failed read omits nothing when it is retried', async (t) => {
   };
   await takeCopy(fixture);
   const [line] = await linesOf(fixture, 'keys');
-  const readBytes = 64 * (JSON.stringify(line).length + 1);
+  const readBytes = 256 * (JSON.stringify(line).length + 1);
   const question = { part: 'keys', decided: [] } as const;
   const first = await store.copies.read(cut, theShard, { ...question, after: undefined }, readBytes);
-  t.is(first?.records, 64, 'it ends where the engine was read up to');
+  t.is(first?.records, 256, 'it ends where the engine was read up to');
   isFailing = true;
   await t.throwsAsync(store.copies.read(cut, theShard, { ...question, after: first?.next }, 1_000_000));
   const rest = await store.copies.read(cut, theShard, { ...question, after: first?.next }, 1_000_000);
-  t.is(rest?.records, keys.length - 64);
+  t.is(rest?.records, keys.length - 256);
 });
 
 test('a copy omits a bucket that the shard holds but the backup does not include', async (t) => {

@@ -242,7 +242,7 @@ class Run {
       const question = { part, after, decided: branches, since, whole };
       const piece = await this.fixture.store.copies.read(cut, theShard, question, this.pick([1, 100, 100_000]));
       if (piece === undefined) throw new Error('there is no copy');
-      for (const line of piece.lines.split('\n')) if (line !== '') found.push(JSON.parse(line) as Line);
+      for (const line of piece.lines.toString().split('\n')) if (line !== '') found.push(JSON.parse(line) as Line);
       if (piece.next === undefined) return found;
       after = piece.next;
     }

@@ -4,7 +4,6 @@
  * detect a truncated export.
  */
 import { isUtf8 } from 'node:buffer';
-import { stringify } from 'csv-stringify/sync';
 import { type MemberExpiries, RingraftError, shownBytes } from '../../base/index.js';
 import type { Encoding } from '../../base/text/index.js';
 import { exportMark } from './fields.js';
@@ -45,8 +44,10 @@ export type ExportOptions = {
 /** The position of a record in the export. `total`, the record count, is set only for the last record. */
 export type Place = { readonly isFirst: boolean; readonly total: number | undefined };
 
-const markOf = ({ isFirst, total }: Place): string =>
-  [...(isFirst ? ['begin'] : []), ...(total === undefined ? [] : [`end ${total}`])].join(', ');
+function markOf({ isFirst, total }: Place): string {
+  if (total === undefined) return isFirst ? 'begin' : '';
+  return isFirst ? `begin, end ${total}` : `end ${total}`;
+}
 
 /** The header row of a table. NDJSON has none. */
 export const headingOf = (options: ExportOptions): string =>
@@ -74,17 +75,30 @@ export const exportHeadings: ReadonlySet<string> = new Set(
   ),
 );
 
-const rowText = (cells: readonly string[], format: ExportFormat): string =>
-  stringify([cells], { delimiter: format === 'tsv' ? '\t' : ',' });
+const tabs = { delimiter: '\t', needsQuotes: /["\t\r\n]/ };
+const commas = { delimiter: ',', needsQuotes: /[",\r\n]/ };
+
+/** Quotes as RFC 4180 does, and only where it is needed. */
+function rowText(cells: readonly string[], format: ExportFormat): string {
+  const { delimiter, needsQuotes } = format === 'tsv' ? tabs : commas;
+  return `${cells.map((cell) => (needsQuotes.test(cell) ? `"${cell.replaceAll('"', '""')}"` : cell)).join(delimiter)}\n`;
+}
 
 export const recordText = (record: ExportedRecord, place: Place, options: ExportOptions): string =>
   options.format === 'ndjson' ? lineOf(record, place, options) : rowOf(record, place, options);
 
+/** Anything but printable ASCII that JSON has as it is. */
+const needsCare = /[^ !#-[\]-~]/;
+
 /** With the encoding `utf8`, bytes that are not valid UTF-8 go into `keyB64` or `valueB64`, as in the NATS API. */
-function jsonField(name: 'key' | 'value', bytes: Buffer, encoding: Encoding): object {
-  if (encoding === 'hex') return { [name]: bytes.toString('hex') };
-  if (encoding === 'utf8' && isUtf8(bytes)) return { [name]: bytes.toString() };
-  return { [`${name}B64`]: bytes.toString('base64') };
+function jsonField(name: 'key' | 'value', bytes: Buffer, encoding: Encoding): string {
+  if (encoding === 'hex') return `"${name}":"${bytes.toString('hex')}"`;
+  if (encoding === 'utf8') {
+    const text = bytes.toString();
+    if (!needsCare.test(text)) return `"${name}":"${text}"`;
+    if (isUtf8(bytes)) return `"${name}":${JSON.stringify(text)}`;
+  }
+  return `"${name}B64":"${bytes.toString('base64')}"`;
 }
 
 /** The text of a record for the rejects file. Records from a binary source are written as NDJSON. */
@@ -92,29 +106,21 @@ export function sourceOf({ key, keyInFile = key, value, siblings, expiresAtMs, s
   // The `begin` marker is removed. Otherwise an import would refuse the rejects file as a truncated export.
   if (source !== undefined)
     return mark === 'begin' ? source.replace(/,"export":"begin"(?=\}$)|(?<=[,\t])begin$/, '') : source;
-  return JSON.stringify({
-    ...jsonField('key', keyInFile, 'utf8'),
-    ...jsonField('value', value, 'utf8'),
-    siblings: siblings?.map(shownBytes),
-    expiresAtMs,
-  });
+  const more = JSON.stringify({ siblings: siblings?.map(shownBytes), expiresAtMs }).slice(1);
+  return `{${jsonField('key', keyInFile, 'utf8')},${jsonField('value', value, 'utf8')}${more === '}' ? '' : ','}${more}`;
 }
 
 function lineOf(record: ExportedRecord, place: Place, options: ExportOptions): string {
   const { key, value, siblings, revision } = record;
+  const { keyEncoding, valueEncoding } = options;
   const expiresAtMs = record.memberExpiries ?? record.expiresAtMs;
-  const encodings = [options.keyEncoding, options.valueEncoding];
   const mark = markOf(place);
-  const fields = {
-    ...jsonField('key', key, options.keyEncoding),
-    ...jsonField('value', value, options.valueEncoding),
-    ...(encodings.includes('hex') ? { encoding: encodings.join('/') } : {}),
-    ...(siblings === undefined ? {} : { siblings: siblings.map(shownBytes) }),
-    ...(expiresAtMs === undefined ? {} : { expiresAtMs }),
-    ...(options.withRevisions ? { revision } : {}),
-    ...(mark === '' ? {} : { [exportMark]: mark }),
-  };
-  return `${JSON.stringify(fields)}\n`;
+  let line = `{${jsonField('key', key, keyEncoding)},${jsonField('value', value, valueEncoding)}`;
+  if (keyEncoding === 'hex' || valueEncoding === 'hex') line += `,"encoding":"${keyEncoding}/${valueEncoding}"`;
+  if (siblings !== undefined) line += `,"siblings":${JSON.stringify(siblings.map(shownBytes))}`;
+  if (expiresAtMs !== undefined) line += `,"expiresAtMs":${JSON.stringify(expiresAtMs)}`;
+  if (options.withRevisions) line += `,"revision":${revision}`;
+  return mark === '' ? `${line}}\n` : `${line},"${exportMark}":"${mark}"}\n`;
 }
 
 function rowOf(record: ExportedRecord, place: Place, options: ExportOptions): string {

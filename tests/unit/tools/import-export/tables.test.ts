@@ -1,6 +1,7 @@
 /** Goal: a table gives the rows that its writer meant, or a message with the line and the option that decides. */
 import { stringify } from 'csv-stringify/sync';
 import test from '#ava';
+import { recordText } from '../../../../src/tools/import-export/export-text.js';
 import { rowAt } from '../../../../src/tools/import-export/table-rows.js';
 import { fc } from '../../../support/fast-check.js';
 import { imported } from '../../../support/imported.js';
@@ -221,6 +222,25 @@ test('what a CSV library writes is split into the same cells, wherever the text 
       for (let cut = 0; cut < text.length; cut++) {
         t.is(rowAt({ text: text.slice(0, cut), isLast: false }, 0, dialect), undefined);
       }
+    }),
+  );
+});
+
+test('an export quotes as other writers of CSV and JSON do', (t) => {
+  const text = fc.string({ unit: fc.constantFrom(...'a ,;\t"\\\r\n\0\x7f\u00e9\ufffd\ufeff') });
+  const options = {
+    ...{ withRevisions: false, withSiblings: false, isBare: true },
+    ...({ keyEncoding: 'utf8', valueEncoding: 'utf8' } as const),
+  };
+  fc.assert(
+    fc.property(text, text, (key, value) => {
+      const record = { key: Buffer.from(key), value: Buffer.from(value), revision: 1 };
+      const as = (format: 'csv' | 'tsv' | 'ndjson') =>
+        recordText(record, { isFirst: true, total: 1 }, { ...options, format });
+      const cells = [key, value, 'utf8', '', 'begin, end 1'];
+      t.is(as('csv'), stringify([cells]));
+      t.is(as('tsv'), stringify([cells], { delimiter: '\t' }));
+      t.is(as('ndjson'), `${JSON.stringify({ key, value, export: 'begin, end 1' })}\n`);
     }),
   );
 });

@@ -128,6 +128,10 @@ export const featureLevels = {
   orderedBuckets: 15,
   /** A value may have more than 900,000 bytes, and leaderless replicas send an oversized message in parts. */
   largeValues: 15,
+  /** Imports and restores write a page of keys with one command. */
+  keyPages: 15,
+  /** A scan can bypass the cache. */
+  bulkScans: 15,
   /** A write can keep the expiry time of its key. */
   keptTtls: 15,
   /** Scans and watches can have a filter with wildcards. */

@@ -30,7 +30,7 @@ import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
 import { mergedScan, toScanItem } from './scan.js';
 import { boundsIn, oneOfSamePlace, type ScanBounds, scanBounds, scanFilter, scanLimit } from './scan-bounds.js';
-import { inSnapshot, onPassed, timeLeft, withSizes } from './scan-hooks.js';
+import { inBulk, inSnapshot, onPassed, timeLeft, withSizes } from './scan-hooks.js';
 import { ScanProgress } from './scan-progress.js';
 import { checkSnapshotLevel } from './snapshot-reading.js';
 import { noSnapshotOf, type Snapshots } from './snapshots.js';
@@ -38,6 +38,8 @@ import type { RingRange, ScanItem, ScanOptions } from './types.js';
 
 const pageItems = 5000;
 const pageBytes = 256 * 1024;
+/** A node is idle between two pages of a scan, so a bulk scan asks for fewer and larger ones. */
+const bulkPageBytes = 768 * 1024;
 /** The share of the timeout in which a refused snapshot is retried. The rest is for the last attempt and the first page. */
 const retryShare = 0.8;
 
@@ -195,7 +197,8 @@ export class BucketScans {
         withMemberExpiries: isMerging && options.withExpiry === true,
         withSizes: options[withSizes] === true,
         pageItems: Math.min(limit, pageItems),
-        pageBytes,
+        pageBytes: options[inBulk] === true ? bulkPageBytes : pageBytes,
+        isBulk: options[inBulk] === true && supports(levelOf(routes.map), 'bulkScans'),
         progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, leftMs: options[timeLeft] }),
         inbox,
         routes,

@@ -39,6 +39,7 @@ import { OldValues } from './old-values.js';
 import { checkSize, placedIn, readOperation, writeOperation } from './operation-builder.js';
 import { OperationPipeline } from './operation-pipeline.js';
 import { OrderedCalls } from './ordered-calls.js';
+import { PagedWrites } from './paged-writes.js';
 import { type OutcomeSink, PendingOperation } from './pending-operation.js';
 import { Presence } from './presence.js';
 import { isPlain, Reads } from './reads.js';
@@ -107,6 +108,8 @@ export class Client extends AdministeredClient implements RingraftClient {
   readonly takeOverMany: RingraftClient['takeOverMany'];
   /** @internal See `orderedCallsOf`. */
   readonly ordered: OrderedCalls;
+  /** @internal See `pagedWritesOf`. */
+  readonly paged: PagedWrites;
   private readonly levels: LevelWait;
   private readonly oldValues: OldValues;
   private readonly transactions: Transactions;
@@ -161,7 +164,8 @@ export class Client extends AdministeredClient implements RingraftClient {
       pending: (operation, forMs, sink, at, isMerging) => this.pending(operation, forMs, sink, at, isMerging),
       lookingFor: (operation, deadlineMs) => this.steps.unique.write(operation, deadlineMs),
     });
-    ({ restoreMany: this.restoreMany, takeOverMany: this.takeOverMany } = copyCalls(this.batches));
+    this.paged = new PagedWrites({ bus, routes, buckets: this.buckets, batches: this.batches });
+    ({ restoreMany: this.restoreMany, takeOverMany: this.takeOverMany } = copyCalls(this.batches, this.paged));
     this.ordered = new OrderedCalls({ ...parts, batches: this.batches, submit: lead, timeoutMs });
     const submit = levels.onceKnown('transactions', lead);
     this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));

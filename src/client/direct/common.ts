@@ -45,6 +45,6 @@ export {
   scanFilter,
   scanLimit,
 } from './scan-bounds.js';
-export { inSnapshot, onPassed, outOfTime, timeLeft, withLifetimes, withSizes } from './scan-hooks.js';
+export { inBulk, inSnapshot, onPassed, outOfTime, timeLeft, withLifetimes, withSizes } from './scan-hooks.js';
 export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './snapshot-reading.js';
 export type { TraceSource } from './trace-source.js';

@@ -11,6 +11,7 @@ export {
   type ReplayedVersion,
   type Trim,
 } from './ordered-calls.js';
+export { pagedWritesOf } from './paged-writes.js';
 export { snapshotsOf } from './snapshots.js';
 export * from './transactions/fields.js';
 export { namedKeys, receiptProbe } from './transactions/request.js';

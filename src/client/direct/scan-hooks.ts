@@ -8,6 +8,7 @@ export const timeLeft = Symbol('time left');
 export const inSnapshot = Symbol('in snapshot');
 export const onPassed = Symbol('on passed');
 export const withSizes = Symbol('with sizes');
+export const inBulk = Symbol('in bulk');
 export const withLifetimes = Symbol('with lifetimes');
 
 export type ScanHooks = {
@@ -18,6 +19,8 @@ export type ScanHooks = {
   readonly [withLifetimes]?: boolean;
   /** Makes the items of a keys-only scan carry `valueBytes`, except those from a node of release 0.2. */
   readonly [withSizes]?: boolean;
+  /** For a scan that reads many keys once: its pages are larger, and leave the nodes' caches alone. Direct client only. */
+  readonly [inBulk]?: boolean;
   /** With `snapshot`, a snapshot that the caller has taken and will release. Direct client only. */
   readonly [inSnapshot]?: { readonly id: string; readonly nodes: readonly NodeId[] };
   /**

@@ -56,6 +56,7 @@ export type ScanContext = {
   readonly withOver: boolean;
   readonly withMemberExpiries?: boolean;
   readonly withSizes?: boolean;
+  readonly isBulk?: boolean;
   /** The maximum number of items in one page. */
   readonly pageItems: number;
   readonly pageBytes: number;
@@ -369,6 +370,7 @@ class PageAttempt {
       ...(this.context.snapshot !== undefined && { snapshot: this.context.snapshot.id }),
       ...(this.context.withMemberExpiries === true && { withMemberExpiries: true }),
       ...(this.context.withSizes === true && { withSizes: true }),
+      ...(this.context.isBulk === true && { isBulk: true }),
       timeoutMs: requestMs < firstPageTimeoutMs ? Math.ceil(requestMs) : 0,
       ...(query === undefined ? {} : { query }),
       ...(this.context.filter !== undefined && { filter: this.context.filter }),

@@ -327,6 +327,11 @@ export const operations = {
 export type OperationName = keyof typeof operations;
 export const operationNames = Object.keys(operations) as readonly OperationName[];
 
+const pageNames: Readonly<Record<number, string>> = {
+  [OperationKind.PutPage]: 'import',
+  [OperationKind.RestorePage]: 'restore',
+};
+
 /** Returns the user-facing name for a wire operation code. */
 export const nameOfKind = (kind: number): string =>
-  operationNames.find((name) => operations[name].kind === kind) ?? `kind ${kind}`;
+  operationNames.find((name) => operations[name].kind === kind) ?? pageNames[kind] ?? `kind ${kind}`;

@@ -20,6 +20,7 @@ export * from './hot-path-codecs.js';
 export * from './jetstream-errors.js';
 export * from './key-change.js';
 export * from './key-filters.js';
+export * from './key-pages.js';
 export * from './last-backup.js';
 export * from './leases.js';
 export * from './lineage.js';

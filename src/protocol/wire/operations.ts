@@ -15,6 +15,7 @@ import type { BucketId } from '../../base/index.js';
  * - `Digest` changes nothing. The replicas are compared as of this entry.
  * - `Barrier` changes nothing. A backup captures the shard as of this entry.
  * - `UniqueFields` and `Restore`: see `unique.ts` and `backups.ts`.
+ * - `PutPage` and `RestorePage`: see `key-pages.ts`.
  */
 export const CommandKind = {
   Put: 1,
@@ -28,6 +29,7 @@ export const CommandKind = {
   Refuse: 9,
   Trim: 10,
   Replay: 11,
+  PutPage: 12,
   Transaction: 20,
   GrantLease: 30,
   EndLease: 31,
@@ -38,6 +40,7 @@ export const CommandKind = {
   UniqueFields: 102,
   Barrier: 103,
   Restore: 104,
+  RestorePage: 105,
   Split: 110,
   Recover: 111,
 } as const;
@@ -79,6 +82,8 @@ export const OperationKind = {
   Restore: 40,
   TakeOver: 41,
   Replay: 42,
+  PutPage: 43,
+  RestorePage: 44,
 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
@@ -286,6 +291,8 @@ export type ScanRequest = {
   withOver: boolean;
   withMemberExpiries?: boolean;
   withSizes?: boolean;
+  /** The scan reads each key once, so the node does not cache the values. */
+  isBulk?: boolean;
   /** The id of the snapshot to read instead of `shards`. Empty or absent: none. */
   snapshot?: string;
   /** How long the sender waits for the page. 0 or absent: not given. */

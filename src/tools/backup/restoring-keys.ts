@@ -15,7 +15,7 @@ import type { BackupFile, Manifest } from './manifest.js';
 import { filesWith, passLayer, readLines } from './reading.js';
 import { type Line, leaseIn, restoredKey } from './records.js';
 
-const keysPerBatch = 500;
+const keysPerBatch = 1000;
 const bytesPerBatch = 1024 * 1024;
 const batchesInFlight = 6;
 const filesAtOnce = 2;

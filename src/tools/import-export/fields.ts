@@ -76,7 +76,8 @@ const isAbsent = (value: unknown): boolean => value === undefined || value === n
 
 /** Refuses a lone surrogate. JSON can express one, but UTF-8 cannot, and `Buffer.from` would silently store U+FFFD. */
 export function utf8Of(text: string, what: string, line: number): Buffer {
-  const half = /\p{Surrogate}/u.exec(text)?.[0];
+  // The first test is the faster one, and most text has no surrogate at all.
+  const half = /[\ud800-\udfff]/.test(text) ? /\p{Surrogate}/u.exec(text)?.[0] : undefined;
   if (half === undefined) return Buffer.from(text);
   throw atLine(line, `the ${what} holds ${JSON.stringify(half)}, which is half of a character`);
 }

@@ -9,7 +9,13 @@
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
  */
 import { isRingraftError, mapKey, RingraftError } from '../../base/index.js';
-import type { BatchOperation, KeyClient, Settled, WriteOptions } from '../../client/direct/index.js';
+import {
+  type BatchOperation,
+  type KeyClient,
+  pagedWritesOf,
+  type Settled,
+  type WriteOptions,
+} from '../../client/direct/index.js';
 import { sourceOf } from './export-text.js';
 import { noMemberExpiries } from './member-expiries.js';
 import { type MergedKind, MergedStoring } from './merged-values.js';
@@ -26,6 +32,8 @@ import {
 import { siblingsNotSupported, storeSiblings } from './siblings.js';
 
 const recordsPerBatch = 512;
+/** A batch is divided among the shards, and a page pays off only with many records. */
+const recordsPerPagedBatch = 2048;
 /** The maximum number of rows in a batch, including those with a duplicate key. */
 const maxRowsPerBatch = 8 * recordsPerBatch;
 const bytesPerBatch = 4 * 1024 * 1024;
@@ -91,6 +99,7 @@ type Batch = {
   readonly keyless: ImportedRecord[];
   readonly uniqueValues: Set<string>;
   readonly firstLine: number;
+  readonly maxRecords: number;
   rows: number;
   bytes: number;
 };
@@ -202,6 +211,7 @@ class Importer {
       keyless: [],
       uniqueValues: new Set(),
       firstLine: record.line,
+      maxRecords: this.isPaged ? recordsPerPagedBatch : recordsPerBatch,
       rows: 0,
       bytes: 0,
     };
@@ -215,10 +225,16 @@ class Importer {
     batch.bytes += bytesOf(record);
   }
 
+  /** With a rate limit the batches stay small, because it is enforced between them. */
+  private get isPaged(): boolean {
+    const { ifAbsent = false, pace } = this.options;
+    return !ifAbsent && pace === undefined && pagedWritesOf(this.client)?.takesPuts(this.bucket) === true;
+  }
+
   private get isBatchFull(): boolean {
     const { batch } = this;
     if (batch === undefined) return false;
-    return batch.records.size >= recordsPerBatch || batch.rows >= maxRowsPerBatch || batch.bytes >= bytesPerBatch;
+    return batch.records.size >= batch.maxRecords || batch.rows >= maxRowsPerBatch || batch.bytes >= bytesPerBatch;
   }
 
   private isInFlight(name: string, uniqueValues: readonly string[]): boolean {
@@ -316,8 +332,16 @@ class Importer {
       return Promise.all(records.map((record) => merged.store({ ...withOptions(record), ...timed(record) })));
     }
     if (!records.some(({ expiresAtMs }) => expiresAtMs !== undefined)) {
-      const pairs = records.map(({ key, value }) => [key, value] as const);
-      return this.client.putMany(this.bucket, pairs, options);
+      const putMany = (some: readonly ImportedRecord[]) =>
+        this.client.putMany(
+          this.bucket,
+          some.map(({ key, value }) => [key, value] as const),
+          options,
+        );
+      const paged = ifAbsent ? undefined : pagedWritesOf(this.client);
+      if (paged === undefined) return putMany(records);
+      const singly = (places: readonly number[]) => putMany(places.map((at) => records[at] as ImportedRecord));
+      return paged.write(this.bucket, { records, options, singly });
     }
     const operations = records.map((record): BatchOperation => ({ op: 'put', ...withOptions(record) }));
     return this.client.batch(this.bucket, operations);

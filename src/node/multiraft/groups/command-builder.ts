@@ -33,6 +33,8 @@ const commandKinds = {
   [OperationKind.Refuse]: CommandKind.Refuse,
   [OperationKind.Trim]: CommandKind.Trim,
   [OperationKind.Replay]: CommandKind.Replay,
+  [OperationKind.PutPage]: CommandKind.PutPage,
+  [OperationKind.RestorePage]: CommandKind.RestorePage,
 } as const;
 
 /** The command kind for an operation. Undefined for reads and unknown operations. */
@@ -47,6 +49,7 @@ const withoutVersions: ReadonlySet<OperationKind> = new Set([
   OperationKind.Purge,
   OperationKind.GrantLease,
   OperationKind.Restore,
+  OperationKind.RestorePage,
 ]);
 
 type Building = {

@@ -20,6 +20,7 @@ import {
   decodeCommandBatch,
   decodeStep,
   type KeyName,
+  keysOfPage,
   keysOfStep,
   type Operation,
   OperationKind,
@@ -222,7 +223,10 @@ const anyKey: ReadonlySet<string> = new Set();
 
 function* keysIn(commands: readonly Command[]): Generator<KeyName> {
   for (const command of commands) {
-    if (command.kind === CommandKind.Transaction) yield* keysOfStep(decodeStep(command.value));
+    const { kind, bucketId, value } = command;
+    if (kind === CommandKind.Transaction) yield* keysOfStep(decodeStep(value));
+    else if (kind === CommandKind.PutPage || kind === CommandKind.RestorePage)
+      for (const key of keysOfPage(value, kind === CommandKind.RestorePage)) yield { bucketId, key };
     else yield command;
   }
 }

@@ -278,6 +278,7 @@ export class ScanServer {
       reverse: request.reverse,
       keysOnly: request.keysOnly,
       withSizes: request.withSizes === true,
+      isBulk: request.isBulk === true,
       limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
       maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
       budget,

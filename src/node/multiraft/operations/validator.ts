@@ -31,6 +31,7 @@ import { type Answers, writtenBytesOf } from './answers.js';
 import { faultOfLease, needsLeases } from './lease-checks.js';
 import { faultOfOrder } from './ordered-checks.js';
 import { bucketLimitWords, exceedsBucketLimit, isRefusedByShard } from './oversized-writes.js';
+import { faultOfPage, isPageKind } from './page-checks.js';
 import { errorResult } from './results.js';
 import { faultOfRestoredSize, faultOfValueSize, type ValueLimitParts } from './value-limit.js';
 
@@ -44,7 +45,10 @@ export const isWrite = ({ kind }: Operation): boolean => commandKindOf(kind) !==
 
 /** Whether the write applies the bucket's default TTL, if there is one. */
 export const givesTime = (kind: OperationKind): boolean =>
-  kind === OperationKind.Put || kind === OperationKind.Increment || kind === OperationKind.Append;
+  kind === OperationKind.Put ||
+  kind === OperationKind.Increment ||
+  kind === OperationKind.Append ||
+  kind === OperationKind.PutPage;
 
 export const keptTtlWords = 'only a put, an increment or an append can keep a TTL';
 
@@ -149,6 +153,8 @@ export class Validator {
     if (operation.key.length === 0) return errorResult(requestId, 'BAD_REQUEST', 'the key is empty');
     const disorder = bucket === undefined ? undefined : faultOfOrder(operation, bucket);
     if (disorder !== undefined) return errorResult(requestId, 'BAD_REQUEST', disorder);
+    const page = bucket && isPageKind(operation.kind) ? faultOfPage(operation, bucket, this.parts) : undefined;
+    if (page !== undefined) return errorResult(requestId, 'BAD_REQUEST', page);
     const size = bucket === undefined ? undefined : this.faultOfSize(operation, bucket);
     if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
     const delay = this.delayOf(operation);
@@ -160,7 +166,7 @@ export class Validator {
     const { kind, value } = operation;
     if (kind === OperationKind.Replay)
       return faultOfSize({ ...operation, value: replayedValueIn(value) ?? emptyBytes }, bucket, parts);
-    // `StepValidator` checks a transaction's values one by one. Restored values were accepted when they were first
+    // `StepValidator` checks a transaction's values one by one, and `faultOfPage` those of a page. Restored values were accepted when they were first
     // written.
     if (isOfTransaction(operation) || kind >= OperationKind.Restore) {
       return (
@@ -197,6 +203,9 @@ export class Validator {
     }
     if (operation.kind === OperationKind.Restore && !supports(maps.featureLevel, 'backups')) {
       return `this node has not heard yet that every node restores keys (feature level ${levelFor('backups')})`;
+    }
+    if (isPageKind(operation.kind) && !supports(maps.featureLevel, 'keyPages')) {
+      return `this node has not heard yet that every node takes pages (feature level ${levelFor('keyPages')})`;
     }
     if (operation.kind === OperationKind.Edit && !supports(maps.featureLevel, 'edits')) {
       return `this node has not heard yet that every node takes edits (feature level ${levelFor('edits')})`;

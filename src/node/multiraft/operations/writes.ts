@@ -16,6 +16,7 @@ import { type Clock, emptyBytes, momentOf, msBetween } from '../../../base/index
 import {
   type CommandBatch,
   codeOf,
+  countOfPage,
   decodeCommandBatch,
   locksHeldWords,
   type MapBucket,
@@ -46,6 +47,7 @@ import { LeaseMemory } from './lease-memory.js';
 import { LeaseRules } from './lease-rules.js';
 import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
 import { isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
+import { isPageKind } from './page-checks.js';
 import { type CpuState, ProposalPacing } from './proposal-pacing.js';
 import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './results.js';
 import { givesTime } from './validator.js';
@@ -91,7 +93,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     const { kind } = operation;
     if (kind === OperationKind.Delete || kind === OperationKind.Purge || kind === OperationKind.Trim)
       this.counters.deletes++;
-    else this.counters.puts++;
+    else this.counters.puts += isPageKind(kind) ? countOfPage(operation.value, kind === OperationKind.RestorePage) : 1;
     if (bucket !== undefined && isRefusedByShard(operation, bucket, this.parts.maps.featureLevel)) {
       turnIntoRefusal(operation, bucket);
     }

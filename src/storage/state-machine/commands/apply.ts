@@ -37,6 +37,7 @@ import { comparedRevision, holds } from './conditions.js';
 import { ofDroppedBucket, refused } from './effect.js';
 import { EntryDeduplicator } from './entry-deduplicator.js';
 import { overfills } from './full-bucket.js';
+import { isPage, writePage } from './key-page.js';
 import type { KeyWriter } from './key-writer.js';
 import type { Prefetched } from './prefetch.js';
 import type { PreparedEntry } from './prepared-entry.js';
@@ -178,6 +179,7 @@ export class Applier {
       const before = (name: KeyName): StoredValue | undefined => this.before(name, lookedUp);
       return this.transactions.apply({ shard, command, step, before, memory });
     }
+    if (isPage(command.kind)) return this.applyPage(shard, command, lookedUp);
     if (shard.transactions.hasLocks && hasKey(command) && shard.transactions.lockOf(command) !== undefined) {
       return lockedOutcome;
     }
@@ -187,6 +189,12 @@ export class Applier {
       return this.applyDecided(shard, command, lookedUp);
     }
     return (isPut ? put : effectOf(command.kind))(this.writer, shard, command);
+  }
+
+  private applyPage(shard: ShardState, command: Command, lookedUp: Prefetched): Outcome {
+    const { bucketId } = command;
+    if (shard.hasDropped(bucketId)) return ofDroppedBucket;
+    return writePage(this.writer, shard, command, (key) => this.before({ bucketId, key }, lookedUp));
   }
 
   /** The key's stored value, even if it has expired. */

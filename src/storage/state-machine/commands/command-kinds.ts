@@ -13,6 +13,7 @@ import { evict } from './evict.js';
 import { expireLeased } from './expire-leased.js';
 import { grantLease } from './grant-lease.js';
 import { increment } from './increment.js';
+import { isPage } from './key-page.js';
 import { migrateLeased } from './migrate-leased.js';
 import { purge } from './purge.js';
 import { put } from './put.js';
@@ -26,7 +27,7 @@ import { split } from './split.js';
 import { touch } from './touch.js';
 import { trim } from './trim.js';
 
-/** Every kind except transactions, which involve several keys. */
+/** Every kind except transactions and pages, which involve several keys. */
 const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.Put]: put,
   [CommandKind.Delete]: deleteOrMark,
@@ -71,7 +72,7 @@ export const needsOldValue = ({
   fullBuckets,
   keepsTtl,
 }: Command): boolean =>
-  (kind !== CommandKind.Put && kind !== CommandKind.Restore && !isOfLease(kind)) ||
+  (kind !== CommandKind.Put && kind !== CommandKind.Restore && !isOfLease(kind) && !isPage(kind)) ||
   condition !== ConditionKind.None ||
   maxOldValueBytes > 0 ||
   maxVersions > 1 ||
@@ -98,9 +99,11 @@ export function needsOldBytes({ kind, key, condition, maxOldValueBytes, maxVersi
   }
 }
 
-/** Whether the command addresses a single key. */
+/** Whether the command addresses a key. A page is addressed by its first one. */
 export const hasKey = ({ kind }: Command): boolean =>
-  kind === CommandKind.Restore || (kind !== CommandKind.Transaction && kind < CommandKind.DropBucket);
+  kind === CommandKind.Restore ||
+  kind === CommandKind.RestorePage ||
+  (kind !== CommandKind.Transaction && kind < CommandKind.DropBucket);
 
 /** Whether the command still has an effect after its bucket was dropped, as ending an orphaned lease does. */
 export const outlivesBucket = ({ kind }: Command): boolean =>

@@ -31,6 +31,7 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 import { hasKey, needsOldBytes, needsOldValue } from './command-kinds.js';
 import type { KnownRecords } from './entry-deduplicator.js';
+import { isPage, keysOfPageIn } from './key-page.js';
 import { type PreparedEntry, stepsIn } from './prepared-entry.js';
 
 /** The prefetched old values and deduplication records. */
@@ -165,7 +166,10 @@ function noteKeysOfEntry(
 ): void {
   for (const command of commands) {
     const isNeeded = needsOldValue(command) || needs.needsBefore(command.bucketId);
-    if (isNeeded && hasKey(command)) note(command, needsOldBytes(command) || needs.needsBytes(command.bucketId));
+    if (!isNeeded || !hasKey(command)) continue;
+    const { kind, bucketId } = command;
+    if (isPage(kind)) for (const key of keysOfPageIn(command)) note({ bucketId, key }, needs.needsBytes(bucketId));
+    else note(command, needsOldBytes(command) || needs.needsBytes(bucketId));
   }
   for (const [at, step] of steps.entries()) {
     if (step !== undefined)

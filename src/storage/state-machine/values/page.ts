@@ -34,6 +34,8 @@ export type PageQuery = {
   readonly needsValue?: (revision: number) => boolean;
   /** Whether the pairs have `valueBytes`. */
   readonly withSizes?: boolean;
+  /** If set, no value enters the cache. */
+  readonly isBulk?: boolean;
   readonly limit: number;
   readonly maxBytes: number;
   readonly nowMs: number;
@@ -255,7 +257,8 @@ class Page {
       const lostNames = lost.map(({ name }) => name);
       this.check(lostNames, () => this.addAll(items, fetched, stored));
     };
-    this.parts.reader.fetch(dataKeys, onValues, keysOnly ? minHeadedBytes - 1 : maxCachedBytes);
+    const cachedBytes = keysOnly ? minHeadedBytes - 1 : maxCachedBytes;
+    this.parts.reader.fetch(dataKeys, onValues, this.query.isBulk === true ? 0 : cachedBytes);
   }
 
   /** Whether memory knows nothing of the key, not even that it was deleted. */

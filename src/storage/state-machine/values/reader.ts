@@ -204,7 +204,8 @@ export class Reader {
       if (known === undefined) missing.push(at);
     });
     const missed = missing.map((at) => dataKeys[at] as Buffer);
-    for (const key of missed) this.beginFill(key);
+    const mayCache = maxCachedBytes > 0;
+    if (mayCache) for (const key of missed) this.beginFill(key);
     const onFound = ({ values, damaged: unread }: IsolatedReads): void => {
       const stored = results.map((known) => known ?? undefined);
       let damaged: Map<number, Error> | undefined;
@@ -214,7 +215,7 @@ export class Reader {
         const error =
           unread.get(position) ?? (encoded === undefined || isIntact(key, encoded) ? undefined : notAsWritten);
         const isCached = error === undefined && encoded !== undefined && encoded.length <= maxCachedBytes;
-        this.endFill(key, isCached ? encoded : undefined);
+        if (mayCache) this.endFill(key, isCached ? encoded : undefined);
         if (error === undefined) stored[at] = encoded === undefined ? undefined : decodeValue(encoded);
         else {
           damaged ??= new Map();

@@ -1,7 +1,7 @@
 /** kvctl export: writes the keys of a bucket to a file that `kvctl import` can read. */
 import { RingraftError } from '../../../base/index.js';
 import { counted } from '../../../base/text/index.js';
-import { type ScanItem, type ScanOptions, withLifetimes } from '../../../client/direct/index.js';
+import { inBulk, type ScanItem, type ScanOptions, withLifetimes } from '../../../client/direct/index.js';
 import {
   type ExportFormat,
   type ExportOptions,
@@ -42,19 +42,25 @@ const writeBytes = 64 * 1024;
 
 /**
  * Resolves with the number of records written. One record is always held back, because the last one carries the total
- * as an end marker.
+ * as an end marker. Leased keys are only counted: no format can record the lease, so an import would make them
+ * permanent.
  */
 async function writeRecords(
   items: AsyncIterable<ScanItem>,
   output: Output,
   options: ExportOptions,
   signal: AbortSignal,
-): Promise<number> {
+): Promise<{ readonly count: number; readonly leased: number }> {
+  let leased = 0;
   let text = headingOf(options);
   let count = 0;
   let held: ScanItem | undefined;
   for await (const item of items) {
     if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    if (item.lease !== undefined) {
+      leased++;
+      continue;
+    }
     if (held !== undefined) text += recordText(held, { isFirst: count === 1, total: undefined }, options);
     held = item;
     count++;
@@ -64,7 +70,7 @@ async function writeRecords(
   }
   if (held !== undefined) text += recordText(held, { isFirst: count === 1, total: count }, options);
   await output.write(text);
-  return count;
+  return { count, leased };
 }
 
 /** The keys to export. `end` reports what the export may lack, and returns the exit code. */
@@ -95,6 +101,7 @@ async function currentKeys(context: Context, prefix: ScanOptions): Promise<Sourc
     stallTimeoutMs,
     withExpiry: true,
     [withLifetimes]: true,
+    [inBulk]: true,
     ...prefix,
     onLevel: (level: string) => levels.add(level),
   };
@@ -125,21 +132,14 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
     onFormula: () => void formulas++,
   };
   const output = path === undefined || path === '-' ? piped(context) : await openAtomicFile(path);
-  let leased = 0;
-  // Skip keys attached to a lease. No format can record the lease, so an import would make them permanent.
-  async function* withoutLeased(items: AsyncIterable<ScanItem>): AsyncGenerator<ScanItem> {
-    for await (const item of items) {
-      if (item.lease === undefined) yield item;
-      else leased++;
-    }
-  }
   let count: number;
+  let leased: number;
   let source: Source;
   try {
     source = await (isLevelOne
       ? survivingKeys(context, args, prefix)
       : currentKeys(context, { ...prefix, ...snapshot }));
-    count = await writeRecords(withoutLeased(source.items), output, options, context.io.signal);
+    ({ count, leased } = await writeRecords(source.items, output, options, context.io.signal));
     await output.finish();
   } catch (error) {
     await output.abandon();

@@ -1,0 +1,91 @@
+/** Goal: a leader refuses every key page that a replica could not apply. Method: one valid page, changed in one way each. */
+import test from '#ava';
+import { bucketId, newestFeatureLevel, orderedPrefix } from '../../../../src/base/index.js';
+import { writeOperation } from '../../../../src/client/direct/operation-builder.js';
+import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import { faultOfPage } from '../../../../src/node/multiraft/operations/page-checks.js';
+import {
+  LocalReplicaReads,
+  type LocalReplicaReadsParts,
+} from '../../../../src/node/multiraft/operations/replica-reads.js';
+import {
+  CommandKind,
+  ConditionKind,
+  encodeKeyPage,
+  type MapBucket,
+  maxKeyPageBytes,
+  maxPageRecords,
+  type Operation,
+  OperationKind,
+  type PageRecord,
+} from '../../../../src/protocol/wire/index.js';
+import { entryAt } from '../../../support/store-fixture.js';
+
+const parts = {
+  options: { limits: { maxKeyBytes: 20, maxValueBytes: 100 } },
+  maps: { featureLevel: newestFeatureLevel },
+  bus: { maxPayloadBytes: 1024 * 1024 },
+};
+const record = (key: string | Buffer, bytes = 1): PageRecord => ({
+  key: Buffer.from(key),
+  value: Buffer.alloc(bytes),
+  revision: 5,
+});
+
+function pageOf(others: readonly PageRecord[], isRestore = false): Operation {
+  const kind = isRestore ? OperationKind.RestorePage : OperationKind.PutPage;
+  const page = encodeKeyPage([record('a'), ...others], isRestore);
+  return { ...writeOperation(kind, bucketId(1), 'a', page, {}), expectedRevision: isRestore ? 5 : 0 };
+}
+
+const faultOf = (page: Operation, settings: object = {}): string | undefined =>
+  faultOfPage(page, { name: 'b', maxValueBytes: 0, ...settings } as MapBucket, parts);
+
+test('a page has whole records within the limits, and no options', (t) => {
+  const valid = pageOf([record('b', 100)]);
+  const restored = pageOf([record('b', 101)], true);
+  t.is(faultOf(valid), undefined);
+  t.is(faultOf(restored), undefined);
+  for (const [page, fault] of [
+    [{ ...valid, value: valid.value.subarray(0, -1) }, /malformed/],
+    [{ ...valid, value: Buffer.concat([valid.value, Buffer.of(0)]) }, /malformed/],
+    [{ ...valid, value: Buffer.alloc(0) }, /malformed/],
+    [{ ...valid, key: Buffer.from('b') }, /its first key/],
+    [{ ...valid, condition: ConditionKind.Absent }, /no condition/],
+    [{ ...valid, keepsTtl: true }, /kept TTL/],
+    [{ ...valid, clientId: Buffer.alloc(8) }, /request id/],
+    [pageOf([record('')]), /key 2/],
+    [pageOf([record('k'.repeat(21))]), /key 2/],
+    [pageOf([record(orderedPrefix(1))]), /key 2/],
+    [pageOf([record('b', 101)]), /at most 100 bytes/],
+    [pageOf([record('b', maxKeyPageBytes)], true), /a page has at most \d+ bytes/],
+    [pageOf(Array.from({ length: maxPageRecords }, (_, at) => record(`${at}`))), /at most 1024 records/],
+    [{ ...restored, ttlMs: 1 }, /no TTL/],
+    [{ ...restored, expectedRevision: 4 }, /above the floor/],
+    [{ ...restored, expectedRevision: 2 ** 47 }, /below 2\^47/],
+  ] as const) {
+    t.regex(faultOf(page) ?? '', fault);
+  }
+  t.regex(faultOf(valid, { maxValueBytes: 99 }) ?? '', /too large for the bucket/);
+});
+
+test('only a restore sends pages to a bucket whose puts need old values', (t) => {
+  for (const settings of [{ history: 2 }, { maxBytes: 1000 }, { indexes: [{}] }]) {
+    t.is(faultOf(pageOf([]), settings), 'bucket b takes no pages');
+    t.is(faultOf(pageOf([], true), settings), undefined);
+  }
+  for (const settings of [{ ringTag: 1 }, { merging: {} }, { mirror: {} }])
+    t.is(faultOf(pageOf([], true), settings), 'bucket b takes no pages');
+});
+
+test('a quorum read learns of every key of an unapplied page', (t) => {
+  const reads = new LocalReplicaReads({} as LocalReplicaReadsParts);
+  for (const kind of [CommandKind.PutPage, CommandKind.RestorePage]) {
+    const value = pageOf([record('b')], kind === CommandKind.RestorePage).value.toString('latin1');
+    const group = { raft: { unapplied: [entryAt(7, { commands: [{ kind, key: 'a', value }] })] } } as unknown as Group;
+    t.deepEqual(
+      ['a', 'b', 'c'].map((key) => reads.newestTouching(group, `1 ${key}`)),
+      [7, 7, 0],
+    );
+  }
+});

@@ -13,6 +13,7 @@
  * 4. Full collections take at most a fifth of the time, or half of it close to the limit.
  * 5. The engine's indexes and filters, which grow with the data, count against the limit. Beyond their own share they
  *    take memory from the value cache, and then from writes. Deletes, and replicas that move away, make them smaller.
+ *    The same holds for the write buffers that long reads keep alive after they were flushed.
  */
 import type { Clock, Logger } from '../../base/index.js';
 import { formatBytes } from '../../base/text/index.js';
@@ -25,10 +26,12 @@ export type MemoryLimits = {
   readonly markBytes: number;
   /** The memory held by a nearly idle node with full caches, without the overhead of the value cache. */
   readonly restingBytes: number;
-  /** The size of the value cache while the engine's indexes and filters are within their share. */
+  /** The size of the value cache while the engine is within its shares. */
   readonly cacheBytes: number;
   /** The share of the engine's indexes and filters. */
   readonly tableIndexBytes: number;
+  /** The size of the engine's write buffers together, while no read keeps a flushed one alive. */
+  readonly writeBufferBytes: number;
   /**
    * The limit on accepted, unanswered writes. Each is in memory several times: as a message, as an entry, and once per
    * follower.
@@ -42,7 +45,7 @@ export type MemoryLimits = {
 
 /**
  * The places where entries pile up in a follower whose disk is slower than the majority's, and the value cache's
- * overhead, and the engine's indexes.
+ * overhead, and the engine's own memory.
  */
 export type Backlog = {
   readonly wal: { readonly writingSinceMs: number | undefined };
@@ -74,7 +77,7 @@ const idlePauseMs = 1000;
 const maxSmallAppendBytes = 16 * 1024;
 const largeAppendEveryMs = 250;
 const warnEveryMs = 60_000;
-const weighIndexesEveryMs = 1000;
+const weighEngineEveryMs = 1000;
 /** The cache shrinks in steps of this fraction, so that not every flush and compaction resizes it. */
 const cacheStep = 1 / 16;
 const minCachePart = 0.25;
@@ -95,8 +98,8 @@ export class MemoryGuard implements MemoryAdmission {
   cachePart = 1;
   /** Called when `cachePart` has changed. */
   onCachePart: (() => void) | undefined;
-  /** The engine's indexes and filters beyond their share. */
-  private excessIndexBytes = 0;
+  /** The engine's indexes, filters and write buffers beyond their shares. */
+  private engineExcessBytes = 0;
   private weighedMs = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -115,20 +118,21 @@ export class MemoryGuard implements MemoryAdmission {
 
   /** Starts the periodic check, which runs for the lifetime of the process. */
   start(): void {
-    this.weighIndexes();
+    this.weighEngine();
     this.look();
     this.parts.clock.after(checkIntervalMs, () => this.start());
   }
 
-  private weighIndexes(): void {
+  private weighEngine(): void {
     const nowMs = this.parts.clock.nowMs();
-    if (nowMs - this.weighedMs < weighIndexesEveryMs) return;
+    if (nowMs - this.weighedMs < weighEngineEveryMs) return;
     const use = this.backlog?.engine.memoryUse?.();
     if (use === undefined) return;
     this.weighedMs = nowMs;
-    const { cacheBytes, tableIndexBytes } = this.bound;
-    this.excessIndexBytes = Math.max(0, use.tableIndexBytes - tableIndexBytes);
-    const steps = Math.ceil(this.excessIndexBytes / Math.max(1, cacheBytes * cacheStep));
+    const { cacheBytes, tableIndexBytes, writeBufferBytes } = this.bound;
+    this.engineExcessBytes =
+      Math.max(0, use.tableIndexBytes - tableIndexBytes) + Math.max(0, use.writeBufferBytes - writeBufferBytes);
+    const steps = Math.ceil(this.engineExcessBytes / Math.max(1, cacheBytes * cacheStep));
     const cachePart = Math.max(minCachePart, 1 - steps * cacheStep);
     if (cachePart === this.cachePart) return;
     this.cachePart = cachePart;
@@ -200,7 +204,7 @@ export class MemoryGuard implements MemoryAdmission {
     if (residentBytes < markBytes) return 'roomy';
     // The cache's overhead is allowed for, because refusing writes does not reduce it.
     const overheadBytes = this.backlog?.store.cacheOverheadBytes ?? 0;
-    if (gauge.heldBytes() + this.excessIndexBytes <= restingBytes + overheadBytes) return 'roomy';
+    if (gauge.heldBytes() + this.engineExcessBytes <= restingBytes + overheadBytes) return 'roomy';
     return residentBytes < (markBytes + boundBytes) / 2 ? 'full' : 'tight';
   }
 

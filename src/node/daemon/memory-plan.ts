@@ -165,12 +165,13 @@ export function memoryPlan(
     laggingBytes: share(6, usual.log.laggingBytes),
     trailingBytes: share(2, usual.log.trailingBytes),
   };
+  const writeBufferBytes = share(4, maxWriteBufferBytes);
   const inFlightBytes = share(8, usualLimits.maxBytes);
   const maxPendingWriteBytes = share(10, usual.limits.maxPendingWriteBytes);
   return {
     ...cache,
     store,
-    engine: { blockCacheBytes: share(3, maxBlockCacheBytes), writeBufferBytes: share(4, maxWriteBufferBytes) },
+    engine: { blockCacheBytes: share(3, maxBlockCacheBytes), writeBufferBytes },
     log,
     limits: {
       maxPendingWriteBytes,
@@ -189,6 +190,7 @@ export function memoryPlan(
       markBytes: boundBytes - share(30, 256 * mebibyte),
       cacheBytes: store.cacheBytes,
       tableIndexBytes: share(5, freeBytes),
+      writeBufferBytes: 2 * writeBufferBytes,
       maxInflightBytes: share(3, 64 * mebibyte),
       maxUnloggedBytes: share(4, 128 * mebibyte),
       maxPendingWriteBytes,

@@ -79,7 +79,11 @@ export class Comparisons {
       else running.delete(id);
     }
     const waiting = this.led.waiting(nowMs, ({ dueMs }) => dueMs);
-    for (const [, shard] of waiting.slice(0, Math.max(0, maxAtOnce - running.size))) shard.begin(nowMs);
+    // Digests share one rate, so several at once end no sooner, and each keeps old write buffers and table indexes in
+    // memory. A periodic comparison therefore waits for the digests on this node, whichever leader began them.
+    const ordered = waiting.filter(([, { isOrdered }]) => isOrdered);
+    const next = ordered.length > 0 || this.parts.store.digests.isBusy ? ordered : waiting.slice(0, 1);
+    for (const [, shard] of next.slice(0, Math.max(0, maxAtOnce - running.size))) shard.begin(nowMs);
     this.lookMs = nowMs + (running.size + waiting.length > 0 ? busyCheckIntervalMs : checkIntervalMs);
   }
 

@@ -85,6 +85,11 @@ export class Digests {
     return (shard && this.known.get(shard)) ?? nothing;
   }
 
+  /** Whether a digest of any shard is reading the engine. */
+  get isBusy(): boolean {
+    return this.running.size > 0;
+  }
+
   /** Starts a digest of the shard's current state, and abandons one that is in progress. Returns at once. */
   take(shard: ShardState): void {
     const { clock, pipeline, damage } = this.parts;

@@ -28,7 +28,7 @@ function fixture() {
   const limits = { maxInflightBytes: 1000, maxUnloggedBytes: mebibyte, maxPendingWriteBytes: mebibyte };
   const guard = new MemoryGuard(
     { clock, logger: silentLogger, gauge },
-    { ...bound, ...limits, cacheBytes: 32 * mebibyte, tableIndexBytes: 8 * mebibyte },
+    { ...bound, ...limits, cacheBytes: 32 * mebibyte, tableIndexBytes: 8 * mebibyte, writeBufferBytes: 12 * mebibyte },
   );
   guard.start();
   const set = (now: Partial<typeof mebibytes>): Promise<void> => {
@@ -113,7 +113,7 @@ function withIndexes() {
     use.tableIndexBytes = mebibytes * mebibyte;
     return clock.advance(2000);
   };
-  return { guard, set, setIndexes };
+  return { guard, set, setIndexes, use };
 }
 
 test("the value cache gives way to the engine's indexes, down to a quarter, and grows again", async (t) => {
@@ -132,4 +132,11 @@ test('indexes that fill the memory stop writes until they shrink', async (t) => 
   t.regex(guard.refusalOf(10, 0) ?? '', /at the bound of its memory/);
   await setIndexes(40);
   t.is(guard.refusalOf(10, 0), undefined);
+});
+
+test('the value cache gives way to write buffers that reads keep alive', async (t) => {
+  const { guard, setIndexes, use } = withIndexes();
+  use.writeBufferBytes = 28 * mebibyte;
+  await setIndexes(0);
+  t.is(guard.cachePart, 0.5);
 });

@@ -64,7 +64,12 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false } 
     clock,
     logger: silentLogger,
     store: {
-      digests: { of: (id: ShardId) => digests.get(id) ?? { newest: undefined, underWay: 0 } },
+      digests: {
+        of: (id: ShardId) => digests.get(id) ?? { newest: undefined, underWay: 0 },
+        get isBusy() {
+          return atOnce > 0;
+        },
+      },
       damage: { reasonOf: () => undefined },
     },
     maps: { isFounded: true, featureLevel: level, current: { level }, arcOf: () => arc },
@@ -104,6 +109,13 @@ test('each shard is compared within the first hour, then every 12 to 24 hours, s
   t.is(found.length, 40);
   t.deepEqual(underWay, []);
   t.true(found.every(({ agoMs, difference, missing }) => agoMs < 25 * hourMs && !difference && !missing));
+});
+
+test('periodic comparisons that take long run one after another', async (t) => {
+  const { times, run, most } = fixture(16, { digestMs: hourMs / 4 });
+  await run(5 * hourMs, 10_000);
+  t.is(times.size, 16);
+  t.is(most(), 1);
 });
 
 test('requested comparisons run first and at once, four at a time, and are reported until they are done', async (t) => {

@@ -136,6 +136,8 @@ export const featureLevels = {
   keptTtls: 15,
   /** Scans and watches can have a filter with wildcards. */
   wildcardFilters: 15,
+  /** A shard can be split while a Raft bucket is a mirror, whose progress records then name the shards that they know. */
+  mirrorSplits: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

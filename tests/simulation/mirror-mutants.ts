@@ -1,4 +1,5 @@
 /** Mutants of mirrors; see `mutants.ts`. Only a simulation with two clusters can find them. */
+import { ClusterTarget } from '../../src/client/mirror/cluster-target.js';
 import { Follower } from '../../src/client/mirror/follower.js';
 
 /** A key on a lease is copied without its lease, and is permanent once the mirror is promoted. */
@@ -11,7 +12,13 @@ function followsDivergedSource(): void {
   Follower.prototype.mustStop = () => false;
 }
 
+/** The half of a split shard that needs a new progress key starts without a record. */
+function splitLosesProgress(): void {
+  ClusterTarget.prototype.handOver = async () => {};
+}
+
 export const mirrorMutants = {
+  'split-loses-mirror-progress': splitLosesProgress,
   'mirror-keeps-leased-keys': keepsLeasedKeys,
   'mirror-follows-diverged-source': followsDivergedSource,
 } as const;

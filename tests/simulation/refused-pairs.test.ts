@@ -5,8 +5,7 @@ import test from '#ava';
 import { levelFor, packageRoot } from '../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../src/client/admin/index.js';
 import { checkResync, createMirror, type MirroredBucket } from '../../src/client/mirror/index.js';
-import type { BucketCommand, MapShard, RequestedBucketSettings } from '../../src/protocol/wire/index.js';
-import { middleOf } from '../../src/protocol/wire/index.js';
+import type { BucketCommand, RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
 /**
@@ -44,7 +43,6 @@ test(
     await s.wait(client.grant('default', '{a}', 60_000));
     const configure = (name: string, wish: RequestedBucketSettings) => () =>
       order({ op: 'configureBucket', name, ...wish });
-    const shard = s.map.shards[0] as MapShard;
     const leased = { op: 'put', key: '{a}1', value: 'v', lease: '{a}' } as const;
     const attempts: Record<string, () => Promise<unknown>> = {
       'leaderless bucket + history': configure('merging', { history: 2 }),
@@ -74,8 +72,6 @@ test(
       'mirror with leaders + write, lease or lock': () => client.grant('mirror', '{a}', 5000),
       'mirror with leaders + quota or eviction': configure('mirror', { maxBytes: 100_000 }),
       'mirror with leaders + bucket that exists': () => createMirror(parts, { name: 'default', mirror }),
-      'mirror with leaders + split in its cluster': () =>
-        client.manage({ op: 'split', shard: shard.id, at: middleOf(shard) }),
     };
     const codes: Record<string, string> = {};
     for (const [pair, attempt] of Object.entries(attempts)) {

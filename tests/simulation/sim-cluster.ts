@@ -28,7 +28,7 @@ import {
   type MapChange,
   type MapNode,
   type MapShard,
-  mirrorWithLeaders,
+  mirrorAgainstSplits,
   type RequestedBucketSettings,
 } from '../../src/protocol/wire/index.js';
 import { usualSettings, usualTimings } from '../support/maps.js';
@@ -239,7 +239,7 @@ export class SimCluster {
     if (moving !== undefined) return `shard ${moving.id} is being moved off ${moving.leaving}`;
     const splitting = map.shards.find(({ isSplitting }) => isSplitting);
     if (splitting !== undefined) return `shard ${splitting.id} is being split off`;
-    const maySplit = supports(levelOf(map), 'splits') && mirrorWithLeaders(map) === undefined;
+    const maySplit = supports(levelOf(map), 'splits') && mirrorAgainstSplits(map) === undefined;
     if (maySplit && map.shards.length < (map.settings.minShards ?? 0)) return 'there are too few shards';
     const draining = map.nodes.find(({ condition }) => condition === 'draining');
     if (draining !== undefined) return `${draining.id} is being drained`;

@@ -267,6 +267,9 @@ export class Follower {
     );
     if (since !== undefined) this.noteRevision(since);
     await Promise.all(places.map((shard) => this.write(shard, [], told)));
+    // A shard that was split off has the floor of the other half, which may have been taken after the split. Nothing was
+    // copied into this half since then, and all that will be gets a revision above the current one.
+    this.floors = this.floors.map((floor, shard) => floor && Math.min(floor, this.revisions[shard] as number));
     return since === undefined || told === undefined ? since : joined(since, told);
   }
 

@@ -17,6 +17,9 @@ export type OrderedProgress = {
   readonly isRenewing?: true;
 };
 
+/** Identifies the shards of a cluster map. */
+export type ShardLayout = { readonly generation: number; readonly shards: number };
+
 export type Progress = {
   /** Identifies the write, so that a follower that got no response can find out whether it happened. */
   readonly writer: string;
@@ -50,13 +53,15 @@ export type Progress = {
   readonly omitsLeased?: boolean;
   /** The greatest revision that the source has reported. */
   readonly sourceRevision?: number;
-  /** In the first shard only: the source has another history, and the mirror has stopped. */
+  /** In the first shard, and those split from it: the source has another history, and the mirror has stopped. */
   readonly isDiverged?: true | undefined;
-  /** In the first shard only: the next follower copies the source, whatever its history. */
+  /** In the first shard, and those split from it: the next follower copies the source, whatever its history. */
   readonly isResyncAsked?: true;
   /** The bucket is being promoted, or has been. */
   readonly isEnded?: true;
   readonly ordered?: OrderedProgress;
+  /** The shards that the writer knew. Absent if none had been split, and below feature level 15. */
+  readonly layout?: ShardLayout;
 };
 
 export const noProgress: Progress = {
@@ -100,7 +105,7 @@ export function decodeProgress(bytes: Buffer): Progress | undefined {
     return undefined;
   }
   if (!isObject(found) || typeof found.writer !== 'string' || typeof found.page !== 'number') return undefined;
-  const { writer, page, floor, sourceRevision, isDiverged, isResyncAsked, isEnded, withLineage } = found;
+  const { writer, page, floor, sourceRevision, isDiverged, isResyncAsked, isEnded, withLineage, layout } = found;
   return {
     writer,
     page,
@@ -118,5 +123,6 @@ export function decodeProgress(bytes: Buffer): Progress | undefined {
     ...(isResyncAsked === true && { isResyncAsked }),
     ...(isEnded === true && found.isResumable !== true && { isEnded }),
     ...(isObject(found.ordered) && { ordered: orderedIn(found.ordered) }),
+    ...(isObject(layout) && { layout: { generation: Number(layout.generation), shards: Number(layout.shards) } }),
   };
 }

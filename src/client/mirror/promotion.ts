@@ -16,8 +16,9 @@ import {
   type RequestedBucketSettings,
 } from '../../protocol/wire/index.js';
 import { equalValuesWords, fetchMap, runBucketCommand, waitUntil } from '../admin/index.js';
-import { ClusterTarget } from './cluster-target.js';
+import { type ClusterTarget, Outgrown } from './cluster-target.js';
 import type { MirrorCommandParts } from './creation.js';
+import { withCurrentTarget } from './current-target.js';
 import { hasDiverged, type MirrorTarget } from './follower.js';
 import { findLockKeys } from './lock-keys.js';
 import { divergedWords, fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
@@ -125,12 +126,12 @@ type Whole = Pick<Promoted, 'isWhole' | 'wholeMs'>;
 async function checkCaughtUp(
   parts: MirrorCommandParts,
   bucket: MirroredBucket,
-  target: MirrorTarget | undefined,
   { isForced, formatTime }: PromotionOptions,
 ): Promise<Whole> {
-  const isDiverged = async (): Promise<boolean> => target !== undefined && hasDiverged(target);
+  const hasProgress = bucket.merging === undefined;
+  const isDiverged = async (): Promise<boolean> => hasProgress && withCurrentTarget(parts, bucket, hasDiverged);
   // An earlier promotion passed this point and was interrupted, so no more changes can arrive.
-  const isEnded = target !== undefined && (await readProgress(target)).some((progress) => progress.isEnded);
+  const isEnded = hasProgress && (await withCurrentTarget(parts, bucket, readProgress)).some(({ isEnded }) => isEnded);
   const { isWhole, status } =
     isEnded || (await isDiverged())
       ? { isWhole: false, status: await fetchMirrorStatus(parts.client, bucket, parts.timeoutMs) }
@@ -184,13 +185,15 @@ async function deleteLockKeys(target: MirrorTarget): Promise<void> {
 }
 
 /** Frees the source's locks, and makes fencing tokens continue above the source's. Returns warnings. */
-async function freeLocks(target: ClusterTarget, level: number): Promise<readonly string[]> {
+async function freeLocks(parts: MirrorCommandParts, target: ClusterTarget, level: number): Promise<readonly string[]> {
   const progress = await readProgress(target);
   const warnings: string[] = [];
   const revisions = progress.map(({ sourceRevision = 0 }) => sourceRevision);
   const floor = highest(revisions, 0) + revisionHeadroom;
   if (supports(level, 'backups') && floor < maxRevisionFloor) await target.raiseRevisions(floor);
   else warnings.push(smallerFencesWords);
+  // A half that was split off just before has not been raised. One that is split off from now on inherits the revisions.
+  if (target.isOutgrownBy(await fetchMap(parts.client, parts.timeoutMs))) throw new Outgrown();
   if (progress.every(({ omitsLeased, isCopying }) => omitsLeased && !isCopying)) return warnings;
   await deleteLockKeys(target);
   if (progress.every(({ omitsLeased, page }) => omitsLeased || page === 0)) return warnings;
@@ -287,17 +290,16 @@ export async function promoteMirror(
   bucket: MirroredBucket,
   options: PromotionOptions,
 ): Promise<Promoted> {
-  const { client, clock, timeoutMs } = parts;
+  const { client, timeoutMs } = parts;
   const open = (settings: RequestedBucketSettings) =>
     runBucketCommand(client, { op: 'configureBucket', name: bucket.name, ...settings, mirror: null }, timeoutMs);
   if (bucket.merging !== undefined) {
     // The follower need not be stopped first: nodes refuse its merges once they have the new map.
-    const whole = await checkCaughtUp(parts, bucket, undefined, options);
+    const whole = await checkCaughtUp(parts, bucket, options);
     return { epoch: (await open({})).epoch, ...whole, duplicates: [], warnings: [] };
   }
   const map = await fetchMap(client, timeoutMs);
-  const target = new ClusterTarget({ clock, client, bucket, map });
-  const whole = await checkCaughtUp(parts, bucket, target, options);
+  const whole = await checkCaughtUp(parts, bucket, options);
   const { rules, settings, uniqueIndexes, warnings } = await prepareRules(
     parts,
     bucket,
@@ -305,11 +307,13 @@ export async function promoteMirror(
     options.isForced,
   );
   try {
-    await endMirror(target);
-    const ofLocks = await (bucket.ordered === true
-      ? takeSequenceOver(target, whole.isWhole)
-      : freeLocks(target, levelOf(map)));
-    const ofCopy = (await readProgress(target)).some(({ isCopying }) => isCopying) ? [copyingWords] : [];
+    const { ofLocks, ofCopy } = await withCurrentTarget(parts, bucket, async (target) => {
+      await endMirror(target);
+      const ofLocks = await (bucket.ordered === true
+        ? takeSequenceOver(target, whole.isWhole)
+        : freeLocks(parts, target, levelOf(map)));
+      return { ofLocks, ofCopy: (await readProgress(target)).some(({ isCopying }) => isCopying) ? [copyingWords] : [] };
+    });
     const duplicates: Duplicates[] = [];
     for (const index of uniqueIndexes) {
       const found = await enforceUnique(parts, bucket, index);

@@ -5,12 +5,20 @@
 import { highest, isRingraftError, RingraftError } from '../../base/index.js';
 import { liveBucket } from '../../protocol/wire/index.js';
 import { fetchMap, waitUntil } from '../admin/index.js';
-import { ClusterTarget } from './cluster-target.js';
 import type { MirrorCommandParts } from './creation.js';
+import { withCurrentTarget } from './current-target.js';
 import type { MirrorTarget } from './follower.js';
 import { fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
 import { noProgress } from './progress.js';
 import { readProgress } from './promotion.js';
+
+async function unmark(target: MirrorTarget, shard: number): Promise<void> {
+  for (;;) {
+    const { progress, revision } = await target.progressOf(shard);
+    if (progress?.isDiverged !== true) return;
+    if ((await target.write(shard, revision, { ...progress, isDiverged: undefined }, [])) !== undefined) return;
+  }
+}
 
 /**
  * Records a resync request in the first shard's progress, and is safe to repeat. The running follower's next write to
@@ -23,6 +31,8 @@ export async function askForResync(target: MirrorTarget): Promise<void> {
     if (all.some(({ isEnded }) => isEnded)) {
       throw new RingraftError('CONFLICT', 'a promotion has begun: run kvctl mirror promote again', { happened: 'no' });
     }
+    // A split copies the mark of a divergence. The first shard loses it last, so the mirror stays stopped until then.
+    await Promise.all(all.flatMap(({ isDiverged }, shard) => (isDiverged && shard > 0 ? unmark(target, shard) : [])));
     // A node of release 0.2 does not know the request, but it too begins a copy when the newest page has no token.
     const pages = all.map(({ page }) => page);
     const noPlace = { since: undefined, told: undefined, withLineage: undefined, page: highest(pages, 0) + 1 };
@@ -40,9 +50,9 @@ export function checkResync({ name, merging }: MirroredBucket): void {
 
 /** Resolves before the copy is complete. */
 export async function resyncMirror(parts: MirrorCommandParts, bucket: MirroredBucket): Promise<void> {
-  const { client, clock, timeoutMs } = parts;
+  const { client, timeoutMs } = parts;
   checkResync(bucket);
-  await askForResync(new ClusterTarget({ clock, client, bucket, map: await fetchMap(client, timeoutMs) }));
+  await withCurrentTarget(parts, bucket, askForResync);
   // The request holds even if this wait times out. The wait only keeps the next `mirror status` from showing the old
   // divergence.
   const isRenewed = async (): Promise<boolean> =>

@@ -5,7 +5,7 @@
  * Invariant: no shard is split while it moves, and neither half moves until the new one has had a leader. Otherwise the
  * new shard would start on nodes where the map does not place it.
  */
-import { RingraftError, type ShardId, shardId, supports, systemShardId } from '../../base/index.js';
+import { levelFor, RingraftError, type ShardId, shardId, supports, systemShardId } from '../../base/index.js';
 import {
   type ClusterMap,
   checkSplitLevel,
@@ -13,7 +13,7 @@ import {
   type MapShard,
   maxShardCount,
   middleOf,
-  mirrorWithLeaders,
+  mirrorAgainstSplits,
   positionText,
   type ShardReport,
   splittingShards,
@@ -50,11 +50,11 @@ export const splitCalmMs = 60_000;
 const widthOf = ({ arcStart, arcEnd }: MapShard): number => arcEnd - arcStart;
 
 export function checkNoMirror(map: ClusterMap): void {
-  const mirror = mirrorWithLeaders(map);
+  const mirror = mirrorAgainstSplits(map);
   if (mirror === undefined) return;
   throw new RingraftError(
     'CONFLICT',
-    `no shard is split while bucket ${mirror.name} is a mirror: promote or remove it first`,
+    `no shard is split while bucket ${mirror.name} is a mirror: promote or remove it first, or upgrade to feature level ${levelFor('mirrorSplits')}`,
     { happened: 'no' },
   );
 }
@@ -104,7 +104,7 @@ export function splitsDone(map: ClusterMap, reports: ReadonlyMap<ShardId, ShardR
 
 /** Selects the wanted splits that can start now, within the limits on concurrent splits and on shards. */
 function takeCuts(map: ClusterMap, wanted: readonly Omit<Cut, 'at'>[], maxShards: number): readonly Cut[] {
-  if (mirrorWithLeaders(map) !== undefined) return [];
+  if (mirrorAgainstSplits(map) !== undefined) return [];
   const splitting = splittingShards(map);
   const maxNewSplits = Math.min(maxSplitsAtOnce - splitting.size / 2, maxShards - map.shards.length);
   return wanted

@@ -28,7 +28,7 @@ export function shardsAtCount({ shards }: Pick<ClusterMap, 'shards'>, shardCount
   return joined;
 }
 
-/** The shards and their arcs at bootstrap. Leaderless replicas and the progress records of mirrors always use these. */
+/** The shards and their arcs at bootstrap. Leaderless replicas always use these. */
 export const foundingShards = (map: Pick<ClusterMap, 'shards'>): readonly MapShard[] => shardsAtCount(map, 0);
 
 /** The number of shards in the map of that epoch. */
@@ -42,12 +42,11 @@ export const splittingShards = ({ shards }: Pick<ClusterMap, 'shards'>): Readonl
 /** The default position at which a shard is split. */
 export const middleOf = ({ arcStart, arcEnd }: MapShard): number => arcStart + Math.floor((arcEnd - arcStart) / 2);
 
-/**
- * Finds a mirror that is not leaderless. No shard is split while one exists, because such a mirror records its progress
- * and compares revisions per shard.
- */
-export const mirrorWithLeaders = ({ buckets }: ClusterMap) =>
-  buckets.find(({ mirror, merging }) => mirror !== undefined && merging === undefined);
+/** Finds a mirror that keeps shards from being split, because its follower may be a node that cannot handle a split. */
+export const mirrorAgainstSplits = (map: ClusterMap) =>
+  supports(levelOf(map), 'mirrorSplits')
+    ? undefined
+    : map.buckets.find(({ mirror, merging }) => mirror !== undefined && merging === undefined);
 
 export const positionText = (position: number): string => position.toString(16).padStart(8, '0');
 

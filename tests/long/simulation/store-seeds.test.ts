@@ -76,6 +76,7 @@ const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Fe
     'resume-skips-revision': [['ordered', 'watch'], ['order']],
     'older-version-unreadable': [['ordered', 'history'], ['revision read']],
     'lock-entry-above-ticket': [['ordered', 'lock'], ['lock']],
+    'split-loses-mirror-progress': [['ordered', 'mirror', 'split'], ['mirror']],
     'copy-takes-own-time': [['ordered', 'mirror'], ['mirror']],
     'mirror-omits-history': [['ordered', 'mirror', 'history'], ['mirror']],
   };

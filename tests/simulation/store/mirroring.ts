@@ -6,6 +6,7 @@
  * 3. It never discards the last copy of a value that its source lost in a rollback or with its cluster. Only `resync`
  *    allows that.
  * 4. An ordered mirror that is complete has had every version that its source retains, and a promotion continues the sequence.
+ * 5. An ordered mirror is not emptied while its source has had only one sequence, whatever happens to its own shards.
  */
 import { RingraftError } from '../../../src/base/index.js';
 import { fetchBucket } from '../../../src/client/admin/index.js';
@@ -142,12 +143,19 @@ export class Mirroring {
     return !this.source.wasUpgraded || this.wholeMs > Math.max(this.source.upgradedMs, this.site.upgradedMs) + settleMs;
   }
 
+  private get maySourceBeReplaced(): boolean {
+    const { run, source } = this;
+    return source.timelines.length > 1 || run.has('recreate') || run.has('restore-replace');
+  }
+
   private onChange(bucket: BucketTruth, key: string, version: Version): void {
     const era = this.following;
     if (era === undefined) return;
     this.followedMs = version.appliedMs;
     const changed = this.changed ?? era;
     this.changed = era;
+    if (changed !== era && !this.maySourceBeReplaced)
+      throw new Violation('mirror', 'it was emptied, although its source has had only one sequence');
     for (const held of changed === era ? [] : changed.truth.liveKeys)
       this.judgeLoss(held, changed.truth.newest(held), undefined);
     if (bucket === era.truth) this.judgeChange(era, key, version);

@@ -61,13 +61,16 @@ test('no half is narrower than 65,536 positions', (t) => {
   t.throws(() => split(narrow, 1, 0x10000), { message: /^shard 1 is too narrow/ });
 });
 
-test('nothing is split while a bucket with leaders is a mirror', (t) => {
+test('a mirror with leaders prevents splits only below the level at which every node can follow across one', (t) => {
   const map = mapOf(2, { minShards: 4 });
   const bucket = { ...map.buckets[0], name: 'orders', mirror: { from: 'nats://east', bucket: 'orders' } };
   const following = { ...map, buckets: [bucket] } as ClusterMap;
   t.throws(() => split(following, 1, 0x50000), { code: 'CONFLICT', message: /bucket orders is a mirror/ });
   t.is(growthSplits(following), undefined);
   t.not(growthSplits(map), undefined);
+  const upgraded = { ...following, level: levelFor('mirrorSplits') };
+  t.not(split(upgraded, 1, 0x50000), undefined);
+  t.not(growthSplits(upgraded), undefined);
 });
 
 /** What gets split when shard 1 of four has this load at every check for the given time. */

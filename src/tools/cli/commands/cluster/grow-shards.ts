@@ -2,7 +2,12 @@
 import { RingraftError } from '../../../../base/index.js';
 import { counted, parseCount, parseDuration } from '../../../../base/text/index.js';
 import { fetchMap, order, waitUntil } from '../../../../client/admin/index.js';
-import { type ClusterMap, checkSplitLevel, maxShardCount, mirrorWithLeaders } from '../../../../protocol/wire/index.js';
+import {
+  type ClusterMap,
+  checkSplitLevel,
+  maxShardCount,
+  mirrorAgainstSplits,
+} from '../../../../protocol/wire/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Command, optionalText, text } from '../../frame/command.js';
 
@@ -43,7 +48,7 @@ export const growShards: Command = {
       map = await fetchMap(client, timeoutMs);
       gauge.show(Math.min(count, ledShards(map)), count, '');
       if (map.shards.length >= count) return ledShards(map) === map.shards.length;
-      const mirror = mirrorWithLeaders(map);
+      const mirror = mirrorAgainstSplits(map);
       if (mirror !== undefined) {
         const message = `bucket ${mirror.name} became a mirror meanwhile; the splits go on once it is promoted or removed`;
         throw new RingraftError('CONFLICT', message, { happened: 'unknown' });

@@ -138,6 +138,8 @@ export const featureLevels = {
   wildcardFilters: 15,
   /** A shard can be split while a Raft bucket is a mirror, whose progress records then name the shards that they know. */
   mirrorSplits: 15,
+  /** The cluster map may be larger than a NATS message, and its changes are then announced in parts. */
+  largeMaps: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -176,7 +176,7 @@ async function serveApi(loop: EventLoop, { id, host, bus, clock: counts }: Count
     ...{ prefix, cluster, version: 'counted', nodeId: id },
     clock: host.clusterClock,
     map: () => host.maps.current,
-    watches: { ask: () => assert.fail('no workload watches'), stop: silent },
+    watches: { ask: () => assert.fail('no workload watches'), stop: silent, shardCount: 1 },
   });
 }
 

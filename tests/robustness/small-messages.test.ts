@@ -3,8 +3,14 @@
  * would be, and refuses by name what cannot fit. Method: a server with a limit of 64 KiB, and work that needs more.
  */
 import { rmSync } from 'node:fs';
+import { connect as connectNew } from '@nats-io/transport-node';
+import { connect } from 'nats';
 import t from 'tap';
-import { TestCluster } from '../support/cluster.js';
+import { levelFor, maxLevelVariable } from '../../src/base/index.js';
+import { Kvm } from '../../src/client/nats-kv/index.js';
+import { mapSubject } from '../../src/protocol/wire/index.js';
+import { paddingBuckets } from '../simulation/large-map.js';
+import { allLed, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
@@ -56,8 +62,44 @@ t.test('a cluster works with a max_payload of 64 KiB', async (t) => {
   for (const id of cluster.nodeIds) t.ok(cluster.pidOf(id), `${id} runs`);
 });
 
-t.test('an admin command that would make the cluster map larger than a message is refused', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 1, shards: 2, natsConfig: 'max_payload: 32768' });
+t.test(
+  'a cluster map that is larger than a message is read in parts, and refused to clients that know none',
+  async (t) => {
+    const cluster = await TestCluster.start({ nodes: 1, shards: 2, natsConfig: 'max_payload: 32768' });
+    t.teardown(() => cluster.stop());
+    const client = await cluster.client(120_000);
+    const refusal = { code: 'TOO_LARGE', happened: 'no', message: /513 shards need a max_payload of 32832/ };
+    await t.rejects(client.manage({ op: 'settings', set: { minShards: 513 } }), refusal);
+    const commands = paddingBuckets(2 * 32_768);
+    for (const command of commands) await client.manage(command);
+
+    const newcomer = await cluster.client(120_000);
+    const { map } = await newcomer.map();
+    t.ok(JSON.stringify(map).length > 2 * 32_768);
+    await newcomer.put('padding7', 'k', 'v');
+    t.equal(await cluster.output('get', 'k', '--bucket', 'padding7').then((text) => text.trim()), 'v');
+    cluster.joinNode('n2');
+    await until('n2 has the map', async () => (await newcomer.mapEpoch('n2').catch(() => 0)) > map.epoch);
+
+    const old = await connect({ servers: cluster.nats.url });
+    const current = await connectNew({ servers: cluster.nats.url });
+    t.teardown(() => Promise.all([old.close(), current.close()]));
+    for (const connection of [old, current]) {
+      const bucket = await new Kvm(connection).open('padding7');
+      t.match(await bucket.status(), { description: commands[7]?.description, values: 1 });
+    }
+    // Released clients read the first response.
+    const first = await old.request(mapSubject(map.cluster), '', { timeout: 120_000 });
+    t.match(first.json(), { error: { code: 'TOO_LARGE', message: /max_payload.*release 0\.3/ } });
+  },
+);
+
+t.test('below level 15, a command that would make the cluster map larger than a message is refused', async (t) => {
+  const level = levelFor('largeMaps') - 1;
+  const cluster = await TestCluster.start(
+    { nodes: 1, shards: 2, natsConfig: 'max_payload: 32768', environment: { [maxLevelVariable]: String(level) } },
+    (answer) => allLed(answer) && answer.map.level === level,
+  );
   t.teardown(() => cluster.stop());
   const client = await cluster.client(120_000);
   const refusal = { code: 'TOO_LARGE', happened: 'no', message: /the cluster map would take \d+ bytes/ };

@@ -62,6 +62,8 @@ export class Network {
   distanceMs: (from: string, to: string) => number = () => 0;
   readonly counts = { messages: 0, lost: 0, doubled: 0, reordered: 0, refused: 0, damaged: 0 };
 
+  maxPayloadBytes = 64 * 1024;
+
   constructor(readonly world: World) {}
 
   connect(name: string, life: Life): Endpoint {
@@ -213,7 +215,6 @@ export class Network {
 
 /** The bus of one process. */
 export class Endpoint implements Bus {
-  readonly maxPayloadBytes = 64 * 1024;
   readonly hasSingleServer?: boolean;
   connected = true;
   /** Whether the process died with sent messages still in its buffers. */
@@ -238,6 +239,10 @@ export class Endpoint implements Bus {
     this.network.add(listener);
     const unsubscribe = (): void => this.network.remove(listener);
     return { unsubscribe, drain: async () => unsubscribe() };
+  }
+
+  get maxPayloadBytes(): number {
+    return this.network.maxPayloadBytes;
   }
 
   publish(lane: Lane, subject: string, payload: Buffer, options: PublishOptions = {}): void {

@@ -16,7 +16,11 @@ export function startScenarioService(s: ClusterScenario): ScenarioService {
   const { life, raw } = s.client;
   startService(network.connect('api', life), raw, {
     ...{ prefix: 'kv', cluster: 'sim', version: '0', nodeId: nodeId('api'), clock: life.clock },
-    watches: { ask: (_, asker) => asker.fail(new RingraftError('BAD_REQUEST', 'no watches here')), stop: () => {} },
+    watches: {
+      ask: (_, asker) => asker.fail(new RingraftError('BAD_REQUEST', 'no watches here')),
+      stop: () => {},
+      shardCount: 1,
+    },
   });
   const bus = network.connect('user', new Life('user', s.world, { rate: 1, wallOffsetMs: 0 }));
   const request: ScenarioService['request'] = (subject, payload, headers = {}) =>

@@ -25,7 +25,7 @@ async function serve(s: Scenario, level = newestFeatureLevel): Promise<void> {
     startService(bus, raw, {
       ...{ prefix: 'kv', cluster: 'sim', version: '0', nodeId: node.id, clock: life.clock },
       map: () => ({ ...s.map, level }),
-      watches: { ask: () => {}, stop: () => {} },
+      watches: { ask: () => {}, stop: () => {}, shardCount: 1 },
     });
   }
 }

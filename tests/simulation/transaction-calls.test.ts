@@ -41,7 +41,7 @@ function applicationOf(s: ClusterScenario): KeyClient {
   startService(s.cluster.network.connect('service', life), raw, {
     ...identity,
     clock,
-    watches: { ask: () => {}, stop: () => {} },
+    watches: { ask: () => {}, stop: () => {}, shardCount: 1 },
   });
   return connectRequests(s.cluster.network.connect('application', life), {
     prefix: 'kv',

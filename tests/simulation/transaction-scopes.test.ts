@@ -26,7 +26,7 @@ async function begin(s: ClusterScenario, buckets: Readonly<Record<string, object
   }
   startService(s.cluster.network.connect('service', life), raw, {
     ...{ prefix: 'kv', cluster: 'sim', version: '0', nodeId: nodeId('n1'), clock: life.clock },
-    watches: { ask: () => {}, stop: () => {} },
+    watches: { ask: () => {}, stop: () => {}, shardCount: 1 },
   });
 }
 

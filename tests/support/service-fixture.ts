@@ -23,6 +23,7 @@ export async function startServiceFixture(options: ServiceFixtureOptions = {}): 
   const service = startService(bus, client, {
     ...identity,
     watches: {
+      shardCount: 1,
       ask: (question, asker) => {
         onWatch?.(question);
         asker.fail(new RingraftError('NO_LEADER', 'these nodes are not there'));

@@ -137,7 +137,7 @@ export class Administration {
     const payload = Buffer.from(JSON.stringify(request));
     const isOrder = request.op === 'rebuildReplica' || request.op === 'transferLeader';
     try {
-      return await this.inbox.request(adminSubject(this.cluster, nodeId), payload, timeoutMs, isOrder);
+      return await this.inbox.requestInParts(adminSubject(this.cluster, nodeId), payload, timeoutMs, isOrder);
     } catch (error) {
       if (!isNoResponders(error)) throw error;
       const subject = adminSubject(this.cluster, nodeId);

@@ -4,6 +4,7 @@
  */
 import { assert, type Clock, type Happened, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import { inParts, isPart, PartJoiner } from '../../protocol/wire/index.js';
 
 type Waiting = {
   readonly subject: string;
@@ -14,6 +15,8 @@ type Waiting = {
   readonly reject: (error: RingraftError) => void;
   /** The JetStream stream that captured the request and acknowledged it, if any. */
   stream: string | undefined;
+  /** The parts of the response that have arrived, if it is larger than a message. */
+  parts: PartJoiner | undefined;
 };
 
 /** The stream name, if the payload is a JetStream publish acknowledgement. No response of a node starts like one. */
@@ -76,13 +79,16 @@ export class Inbox {
       waiting.stream = stream;
       return;
     }
+    if (isPart(message.payload)) waiting.parts ??= new PartJoiner();
+    const payload = waiting.parts === undefined ? message.payload : waiting.parts.take(message.payload);
+    if (payload === undefined) return;
     this.waiting.delete(subject);
     waiting.timer.cancel();
     if (message.noResponders) {
       const fields = { subject: waiting.subject, noResponders: true };
       waiting.reject(new RingraftError('UNREACHABLE', `nobody listens on ${waiting.subject}`, { fields }));
     } else {
-      waiting.resolve(message);
+      waiting.resolve(payload === message.payload ? message : { ...message, payload });
     }
   }
 
@@ -100,6 +106,11 @@ export class Inbox {
     }
   }
 
+  /** Like `request`, for a JSON request to a node's admin subject, which is sent in parts if it is larger than a message. */
+  requestInParts(subject: string, payload: Buffer, timeoutMs: number, isOrder: boolean): Promise<BusMessage> {
+    return this.request(subject, inParts(payload, this.bus.maxPayloadBytes), timeoutMs, isOrder);
+  }
+
   /**
    * Sends one request and resolves with its response, whose payload may be kept. Rejects with UNREACHABLE at once if
    * the subject has no responders, with TIMEOUT after `timeoutMs`, with DENIED if NATS does not permit it, and with
@@ -109,7 +120,7 @@ export class Inbox {
    */
   request(
     subject: string,
-    payload: Buffer,
+    payload: Buffer | readonly Buffer[],
     timeoutMs: number,
     isOrder = false,
     copyIntervalMs?: number,
@@ -135,12 +146,13 @@ export class Inbox {
         const fields = { subject, ...(stream === undefined ? {} : { stream }) };
         reject(new RingraftError('TIMEOUT', message, { happened, fields }));
       });
-      const waiting: Waiting = { subject, timer, happened, resolve, reject, stream: undefined };
+      const waiting: Waiting = { subject, timer, happened, resolve, reject, stream: undefined, parts: undefined };
       this.waiting.set(replyTo, waiting);
       const send = (): void => {
         if (!this.waiting.has(replyTo)) return;
         try {
-          this.bus.publish('client', subject, payload, { replyTo });
+          for (const part of Buffer.isBuffer(payload) ? [payload] : payload)
+            this.bus.publish('client', subject, part, { replyTo });
           if (copyIntervalMs !== undefined) this.clock.after(copyIntervalMs, send);
         } catch (error) {
           this.waiting.delete(replyTo);

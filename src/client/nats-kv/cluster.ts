@@ -4,21 +4,30 @@
  */
 import {
   type ClusterMap,
+  isPart,
   type ManagerAnswer,
   type ManagerRequest,
   type MapBucket,
   managerSubject,
   mapSubject,
+  PartJoiner,
   updatesOnlyHeader,
   versionsHeader,
   withoutEcho,
 } from '../../protocol/wire/index.js';
 import { errorOf, isDenied, refused } from './errors.js';
 import { type Information, type Requester, textOf, usualTimeoutMs } from './requester.js';
-import type { KvStatus } from './types.js';
+import type { KvStatus, NatsMessage } from './types.js';
 import type { Page } from './watch-requests.js';
 
 type BucketCommand = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
+
+/** The connections of `nats` 2 and 3 have this method. */
+type ManyResponses = {
+  requestMany(subject: string, payload: string, options: { maxWait: number }): Promise<AsyncIterable<NatsMessage>>;
+};
+
+const bytesOf = (data: Uint8Array): Buffer => Buffer.from(data.buffer, data.byteOffset, data.byteLength);
 
 export class Cluster {
   private name: string | undefined;
@@ -59,9 +68,30 @@ export class Cluster {
     const { data } = await asked.catch((error: unknown) => {
       throw isDenied(error) ? refused(`NATS lets only administrators do this: ${instead}`) : error;
     });
-    const answer = JSON.parse(textOf(data)) as Answer & { readonly error?: object };
+    const whole = request === undefined && isPart(bytesOf(data)) ? await this.askInParts(subject) : undefined;
+    const answer = JSON.parse(textOf(whole ?? data)) as Answer & { readonly error?: object };
     if (answer.error !== undefined) throw errorOf(answer.error);
     return answer;
+  }
+
+  /**
+   * Repeats an empty request whose response is larger than a message, since `request` yields only the first part.
+   * Returns undefined if the connection cannot read several responses.
+   */
+  private async askInParts(subject: string): Promise<Buffer | undefined> {
+    const connection = this.asker.connection as Partial<ManyResponses>;
+    if (connection.requestMany === undefined) return undefined;
+    const maxWait = this.timeoutMs ?? usualTimeoutMs;
+    const joiner = new PartJoiner();
+    for await (const { data } of await connection.requestMany(subject, '', { maxWait })) {
+      const whole = joiner.take(bytesOf(data));
+      if (whole !== undefined) return whole;
+    }
+    throw errorOf({
+      code: 'TIMEOUT',
+      message: `parts of the answer on ${subject} did not arrive within ${maxWait} ms`,
+      happened: 'no',
+    });
   }
 
   private async map(instead = 'kvctl bucket ls'): Promise<ClusterMap> {

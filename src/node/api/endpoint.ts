@@ -18,7 +18,7 @@ export type Serving = {
   readonly client: RingraftClient;
   readonly clock: Clock;
   readonly maxPayloadBytes: number;
-  readonly watches: Pick<Watches, 'ask'>;
+  readonly watches: Pick<Watches, 'ask' | 'shardCount'>;
   readonly beats: Keepalives;
   readonly ranges: RangeReads;
   /** Counts an operation of a streamed batch in the statistics of its own endpoint, which a malformed one lacks. */

@@ -61,7 +61,7 @@ export type ServiceOptions = {
   readonly limits?: AdmissionLimits;
   /** The admission limits for long polls. */
   readonly waitingLimits?: AdmissionLimits;
-  readonly watches: Pick<Watches, 'ask' | 'stop'>;
+  readonly watches: Pick<Watches, 'ask' | 'stop' | 'shardCount'>;
   /** Receives a span for each request that is part of a distributed trace. Absent if tracing is off. */
   readonly tracer?: Tracer | undefined;
 };

@@ -6,6 +6,7 @@ import {
   lineageHeader,
   maxTokenInHeader,
   strictLineage,
+  tokenBytesPerShard,
   updatesOnlyHeader,
   versionsHeader,
   type WatchedVersions,
@@ -21,7 +22,7 @@ import { type Answer, bytesField, type Form, headersOf, shownList } from './resp
 import { surroundingBytes } from './response-budget.js';
 
 const usualTimeoutMs = 30_000;
-/** The share of a message that is reserved for the resume token, which takes a few bytes per shard. */
+/** The minimum share of a message that is reserved for the resume token, which takes a few bytes per shard. */
 const tokenShare = 0.1;
 const maxBeatLength = 200;
 /**
@@ -109,7 +110,9 @@ export function prepareWatch(
   // The request's fields are not retained while the watcher waits, because there may be thousands of watchers.
   const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: WaitingRequest): void => {
     if (beat !== undefined) request.hold(beats.hold(beat));
-    const pages = pagesOf(form, maxPayloadBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);
+    const tokenBytes = Math.max(maxPayloadBytes * tokenShare, watches.shardCount * tokenBytesPerShard);
+    const maxBytes = maxPayloadBytes - tokenBytes - surroundingBytes;
+    const pages = pagesOf(form, maxBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);
     const asked = {
       selection: { prefix, isExact, filter },
       since,
@@ -134,11 +137,10 @@ export function prepareWatch(
 const allPages = new Map<string, Pages<Answer>>();
 
 /** Returns one shared object per format, because waiting watchers are grouped by its identity. */
-function pagesOf(form: Form, maxPayloadBytes: number, hasLineage: boolean, maxTokenLength?: number): Pages<Answer> {
-  const name = `${form} ${maxPayloadBytes} ${hasLineage} ${maxTokenLength}`;
+function pagesOf(form: Form, maxBytes: number, hasLineage: boolean, maxTokenLength?: number): Pages<Answer> {
+  const name = `${form} ${maxBytes} ${hasLineage} ${maxTokenLength}`;
   let pages = allPages.get(name);
   if (pages === undefined) {
-    const maxBytes = maxPayloadBytes * (1 - tokenShare) - surroundingBytes;
     pages = {
       begin: () => new EventPage(form, maxBytes),
       hasLineage,

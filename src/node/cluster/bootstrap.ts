@@ -25,6 +25,7 @@ import {
   type ClusterMap,
   errorAnswer,
   type FoundingState,
+  joiningParts,
   mapSubject,
   withWholeBuckets,
 } from '../../protocol/wire/index.js';
@@ -80,7 +81,11 @@ class ClusterDiscovery {
     this.inbox = bus.newInbox();
     this.subscriptions = [
       bus.subscribe('client', adminSubject(founding.cluster, nodeId), (message) => this.tell(message)),
-      bus.subscribe('client', this.inbox, (message) => this.hearMap(message)),
+      bus.subscribe(
+        'client',
+        this.inbox,
+        joiningParts((message) => this.hearMap(message)),
+      ),
     ];
   }
 

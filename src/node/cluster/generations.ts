@@ -5,14 +5,16 @@
  * never recovered, no node listens for the request or announces anything.
  */
 import { type Clock, emptyBytes, type NodeId, pause, RingraftError, supports, type Timer } from '../../base/index.js';
-import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
   generationAnnouncementSubject,
   generationOf,
   generationSubject,
+  inParts,
   isLowerRank,
   isSuperseded,
+  joiningParts,
   levelOf,
   type RecoveryRank,
   rankOf,
@@ -90,11 +92,12 @@ export class GenerationCheck {
     let later: ClusterMap | undefined;
     let noResponders = 0;
     let wake = (): void => {};
-    const subscription = bus.subscribe('client', replyTo, (message) => {
+    const hear = (message: BusMessage): void => {
       if (message.noResponders) noResponders++;
       else later ??= laterMapIn(message.payload, own);
       if (later !== undefined || noResponders >= noRespondersBelieved) wake();
-    });
+    };
+    const subscription = bus.subscribe('client', replyTo, joiningParts(hear));
     const isKnown = new Promise<true>((resolve) => {
       wake = () => resolve(true);
     });
@@ -140,7 +143,8 @@ export class GenerationWatch {
       bus.subscribe('client', generationSubject(cluster), ({ payload, replyTo }) => {
         if (replyTo === undefined) return;
         const isBehind = isLowerRank(decodeGeneration(payload), rank);
-        bus.publish('client', replyTo, isBehind ? Buffer.from(JSON.stringify(map())) : emptyBytes);
+        const answer = isBehind ? Buffer.from(JSON.stringify(map())) : emptyBytes;
+        for (const part of inParts(answer, bus.maxPayloadBytes, {})) bus.publish('client', replyTo, part);
       }),
     );
     this.announce();

@@ -1,9 +1,10 @@
 /** Joining an existing cluster: a new node repeats its request to the manager until it is in the map. */
 import { type Clock, isRingraftError, type Logger, type NodeId, pause, RingraftError } from '../../base/index.js';
-import type { Bus } from '../../protocol/transport/index.js';
+import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
   type ErrorBody,
+  joiningParts,
   type ManagerRequest,
   type MapNode,
   managerSubject,
@@ -34,11 +35,12 @@ export async function joinCluster({ bus, clock, logger, cluster, node, stopping 
   const inbox = bus.newInbox();
   let outcome: ClusterMap | RingraftError | undefined;
   let obstacle = noManager;
-  const subscription = bus.subscribe('client', inbox, ({ payload, noResponders }) => {
+  const hear = ({ payload, noResponders }: BusMessage): void => {
     const answer = noResponders ? noManager : answerOf(payload);
     if (typeof answer === 'string') obstacle = answer;
     else outcome ??= answer;
-  });
+  };
+  const subscription = bus.subscribe('client', inbox, joiningParts(hear));
   const request: ManagerRequest = { op: 'join', node };
   try {
     for (let nextLogMs = clock.nowMs() + firstLogMs; outcome === undefined; ) {

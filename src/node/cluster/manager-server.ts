@@ -24,6 +24,7 @@ import {
   type ClusterView,
   encodeAnswer,
   errorAnswer,
+  inParts,
   levelOf,
   type ManagerAnswer,
   type MapBucket,
@@ -197,15 +198,19 @@ export class ManagerServer {
     // `founded` makes them fetch the whole map.
     const told: MapChange = change.level === undefined ? change : { ...change, kind: 'founded' };
     const payload = Buffer.from(JSON.stringify(told));
-    if (payload.length <= bus.maxPayloadBytes) bus.publish('client', mapChangeSubject(cluster), payload);
+    // A node that misses a change fetches the whole map.
+    if (payload.length > bus.maxPayloadBytes && !supports(levelOf(map), 'largeMaps')) return;
+    for (const part of inParts(payload, bus.maxPayloadBytes, {}))
+      bus.publish('client', mapChangeSubject(cluster), part);
   }
 
   private receive(message: BusMessage): void {
     const { replyTo } = message;
     const { bus } = this.parts;
     void this.answer(message.payload).then((answer) => {
-      if (replyTo !== undefined)
-        bus.publish('client', replyTo, encodeAnswer(answer, bus.maxPayloadBytes, 'ask for less, or raise it'));
+      if (replyTo === undefined) return;
+      for (const part of encodeAnswer(answer, bus.maxPayloadBytes, 'ask for less'))
+        bus.publish('client', replyTo, part);
     });
   }
 

@@ -22,6 +22,7 @@ import {
   type AdminRequest,
   adminSubject,
   type ClusterMap,
+  joiningParts,
   type ManagerRequest,
   type MapChange,
   managerSubject,
@@ -81,8 +82,16 @@ export class MapFollower {
   start(): void {
     const { bus, cluster } = this.parts;
     this.subscriptions.push(
-      bus.subscribe('client', mapChangeSubject(cluster), (message) => this.receiveChange(message)),
-      bus.subscribe('client', `${this.inbox}.*`, (message) => this.receiveMap(message)),
+      bus.subscribe(
+        'client',
+        mapChangeSubject(cluster),
+        joiningParts((message) => this.receiveChange(message)),
+      ),
+      bus.subscribe(
+        'client',
+        `${this.inbox}.*`,
+        joiningParts((message) => this.receiveMap(message)),
+      ),
     );
     this.askManager();
   }

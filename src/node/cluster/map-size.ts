@@ -1,9 +1,17 @@
 /**
- * Keeps the cluster map within one NATS message. No client could read a larger one, not even to remove the bucket that made it so large,
- * and no node could join or catch up.
+ * Keeps the cluster map readable. No client could read one that is too large, not even to remove the bucket that made it
+ * so, and no node could join or catch up. Below feature level 15 it must fit into one NATS message, because nodes of
+ * release 0.2 do not read it in parts.
  */
-import { RingraftError } from '../../base/index.js';
-import { type ChangeKind, type ClusterMap, maxKeptBranches } from '../../protocol/wire/index.js';
+import { levelFor, RingraftError, supports } from '../../base/index.js';
+import {
+  type ChangeKind,
+  type ClusterMap,
+  levelOf,
+  maxKeptBranches,
+  maxPartedBytes,
+  tokenBytesPerShard,
+} from '../../protocol/wire/index.js';
 import { applyChange } from './map-changes.js';
 import type { ChangeDraft } from './map-keeper.js';
 
@@ -24,6 +32,11 @@ const smallChangeBytes = 32;
 const splitBytes = 40;
 /** The size of a replica in a shard's record, excluding the name of its node. */
 const replicaBytes = 30;
+
+/** Half the limit of a message in parts, which leaves space for what the cluster adds by itself. */
+export const maxMapBytes = maxPartedBytes / 2;
+/** A page of a watch has a resume token, which grows with the shards. It may take this share of a message. */
+const maxTokenShare = 3 / 8;
 
 const growing: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
   'nodeJoined',
@@ -64,6 +77,16 @@ function bytesToLeave({ branches = [] }: ClusterMap, kind: ChangeKind, addedByte
   return (isSmall ? nodeReserveBytes : reserveBytes) + (maxKeptBranches - branches.length) * branchBytes;
 }
 
+const eventualShards = ({ shards, settings }: ClusterMap): number => Math.max(shards.length, settings.minShards ?? 0);
+
+function shardOverflow(map: ClusterMap, next: ClusterMap, maxPayloadBytes: number): RingraftError | undefined {
+  const shards = eventualShards(next);
+  const neededBytes = (shards * tokenBytesPerShard) / maxTokenShare;
+  if (neededBytes <= maxPayloadBytes || shards <= eventualShards(map)) return undefined;
+  const message = `watches of ${shards} shards need a max_payload of ${neededBytes} bytes, and this NATS server has ${maxPayloadBytes}`;
+  return new RingraftError('TOO_LARGE', message, { fields: { bytes: neededBytes, limitBytes: maxPayloadBytes } });
+}
+
 /**
  * Returns an error if the change would make the map too large, otherwise undefined. A change that does not grow the map
  * is never refused.
@@ -74,12 +97,19 @@ export function mapOverflow(
   maxPayloadBytes: number,
 ): RingraftError | undefined {
   if (draft === undefined || !growing.has(draft.kind)) return undefined;
-  const bytes = eventualBytes(applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 }));
-  if (bytes <= maxPayloadBytes - reserveBytes - maxKeptBranches * branchBytes) return undefined;
+  const next = applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
+  const hasParts = supports(levelOf(map), 'largeMaps');
+  const ofShards = hasParts ? shardOverflow(map, next, maxPayloadBytes) : undefined;
+  if (ofShards !== undefined) return ofShards;
+  const maxBytes = hasParts ? Math.max(maxPayloadBytes, maxMapBytes) : maxPayloadBytes;
+  const bytes = eventualBytes(next);
+  if (bytes <= maxBytes - reserveBytes - maxKeptBranches * branchBytes) return undefined;
   const addedBytes = bytes - eventualBytes({ ...map, epoch: map.epoch + 1 });
-  const limitBytes = maxPayloadBytes - bytesToLeave(map, draft.kind, addedBytes);
+  const limitBytes = maxBytes - bytesToLeave(map, draft.kind, addedBytes);
   if (bytes <= limitBytes || addedBytes <= 0) return undefined;
-  const size = `the cluster map would take ${bytes} bytes, and a message of this NATS server has room for ${limitBytes}`;
-  const message = `${size}: raise its max_payload, or remove buckets or indexes`;
+  const why = hasParts
+    ? `its limit is ${limitBytes}: remove buckets or indexes`
+    : `a message of this NATS server has room for ${limitBytes}: raise its max_payload, remove buckets or indexes, or upgrade to feature level ${levelFor('largeMaps')}`;
+  const message = `the cluster map would take ${bytes} bytes, and ${why}`;
   return new RingraftError('TOO_LARGE', message, { fields: { bytes, limitBytes } });
 }

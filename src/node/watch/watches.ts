@@ -129,6 +129,10 @@ export class Watches {
     return waiting;
   }
 
+  get shardCount(): number {
+    return this.parts.map.layout.shards.length;
+  }
+
   /**
    * Rejects with NOT_FOUND once the bucket is removed, and with NO_LEADER if no starting position can be found in time.
    */

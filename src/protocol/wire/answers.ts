@@ -1,19 +1,28 @@
-/** JSON responses of nodes: errors have one common shape, and no response exceeds the maximum message size. */
+/** JSON responses of nodes: errors have one common shape, and no message exceeds the maximum payload. */
 import type { RingraftError } from '../../base/index.js';
 import type { ErrorBody } from './admin.js';
+import { inParts, maxPartedBytes } from './json-parts.js';
 
 export const errorAnswer = ({ code, message, happened }: RingraftError): { readonly error: ErrorBody } => ({
   error: { code, message, happened },
 });
 
 /**
- * Encodes a response, or TOO_LARGE if it exceeds the maximum payload (with thousands of shards, say). An oversized
- * response must neither stop the node nor leave the request unanswered. `remedy` is advice for the operator.
+ * Encodes a response as one message, or in parts if it exceeds the maximum payload (with thousands of shards, say). An
+ * oversized response must neither stop the node nor leave the request unanswered. `remedy` is advice for the operator,
+ * if it is too large even for parts.
  */
-export function encodeAnswer(answer: object, maxPayloadBytes: number, remedy: string): Buffer {
+export function encodeAnswer(answer: object, maxPayloadBytes: number, remedy: string): readonly Buffer[] {
   const bytes = Buffer.from(JSON.stringify(answer));
-  if (bytes.length <= maxPayloadBytes) return bytes;
-  const message = `the answer takes ${bytes.length} bytes, a message of this NATS server at most ${maxPayloadBytes} (max_payload): ${remedy}`;
-  const error: ErrorBody = { code: 'TOO_LARGE', message, happened: 'no' };
-  return Buffer.from(JSON.stringify({ error }));
+  const tooLarge = (advice: string): { readonly error: ErrorBody } => {
+    const message = `the answer takes ${bytes.length} bytes, a message of this NATS server at most ${maxPayloadBytes} (max_payload): ${advice}`;
+    return { error: { code: 'TOO_LARGE', message, happened: 'no' } };
+  };
+  if (bytes.length <= maxPayloadBytes) return [bytes];
+  if (bytes.length > maxPartedBytes) return [Buffer.from(JSON.stringify(tooLarge(remedy)))];
+  return inParts(
+    bytes,
+    maxPayloadBytes,
+    tooLarge('raise it, or use a client of release 0.3 or later, which reads it in parts'),
+  );
 }

@@ -18,6 +18,7 @@ export * from './expiries.js';
 export * from './failover-log.js';
 export * from './hot-path-codecs.js';
 export * from './jetstream-errors.js';
+export * from './json-parts.js';
 export * from './key-change.js';
 export * from './key-filters.js';
 export * from './key-pages.js';

@@ -6,6 +6,8 @@ import { levelFor, RingraftError, type ShardId, supports } from '../../base/inde
 import { type ClusterMap, levelOf, type MapShard } from './cluster-map.js';
 
 export const maxShardCount = 4096;
+/** The space that a page of a watch reserves for each shard in its resume token. */
+export const tokenBytesPerShard = 24;
 
 /** A record in a shard's log: from position `at` on, its arc belongs to the shard `into`. */
 export type SplitRecord = { readonly at: number; readonly into: ShardId };

@@ -9,6 +9,7 @@ import {
   adminSubject,
   type ClusterMap,
   isKeptUnique,
+  joiningParts,
   levelOf,
   liveBucket,
   type NodeStatus,
@@ -108,8 +109,12 @@ export class Inspector {
         else resolve(map);
       };
       const timer = systemClock.after(requestTimeoutMs, () => settle(undefined));
-      const subscription = this.bus.subscribe('client', replyTo, ({ payload, noResponders }) =>
-        settle(noResponders ? undefined : (JSON.parse(payload.toString()) as { readonly map?: ClusterMap }).map),
+      const subscription = this.bus.subscribe(
+        'client',
+        replyTo,
+        joiningParts(({ payload, noResponders }) =>
+          settle(noResponders ? undefined : (JSON.parse(payload.toString()) as { readonly map?: ClusterMap }).map),
+        ),
       );
       const subject = adminSubject(clusterName, node as NodeId);
       this.bus.publish('client', subject, Buffer.from(JSON.stringify(request)), { replyTo });

@@ -7,6 +7,7 @@ import { evictionPolicies, type RequestedBucketSettings } from '../../../src/pro
 import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../src/tools/backup-targets/index.js';
 import type { ActionKind } from '../faults.js';
+import { paddingBuckets } from '../large-map.js';
 import type { Life } from '../life.js';
 import { Disaster } from './disaster.js';
 import type { Mirroring } from './mirroring.js';
@@ -156,6 +157,21 @@ export class Operator {
         await command(site, (parts) => this.create(parts, name)).catch(expected);
         await new Promise((resolve) => run.world.at(50, () => resolve(undefined)));
       }
+    }
+    if (run.hasLargeMap) await this.padMap();
+  }
+
+  private async padMap(): Promise<void> {
+    const { site, run } = this;
+    for (;;) {
+      const missing = paddingBuckets(site.network.maxPayloadBytes).filter(
+        ({ name }) => site.eras.of(name) === undefined,
+      );
+      if (missing.length === 0) return;
+      await command(site, ({ client }) =>
+        Promise.all(missing.map((order) => runBucketCommand(client, order, orderTimeoutMs).catch(expected))),
+      ).catch(expected);
+      await new Promise((resolve) => run.world.at(50, () => resolve(undefined)));
     }
   }
 

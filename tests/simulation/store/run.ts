@@ -29,6 +29,8 @@ export class Run {
     readonly effects: Effects,
     /** How long nodes remember request ids and removals. */
     readonly rememberedMs: number,
+    /** Whether the first cluster has a small `max_payload`, and a map that exceeds it. */
+    readonly hasLargeMap = false,
   ) {
     this.hasTrims = this.has('ordered') && world.chance(0.5);
     this.hasReplays = this.has('ordered') && world.chance(0.3);

@@ -75,9 +75,11 @@ class StoreSimulation {
     const world = new World(seed);
     this.world = world;
     const features = drawFeatures(world, options.preset ?? {});
-    const run = new Run(world, features, new Effects(), world.pick([8000, defaultSessionLimits.idleMs]));
+    const rememberedMs = world.pick([8000, defaultSessionLimits.idleMs]);
+    // The buckets that fill the map need the newest feature level.
+    const run = new Run(world, features, new Effects(), rememberedMs, seed % 8 === 7 && !features.has('upgrade'));
     this.run = run;
-    this.trace('run', 'features', { on: [...features], rememberedMs: run.rememberedMs });
+    this.trace('run', 'features', { on: [...features], rememberedMs, hasLargeMap: run.hasLargeMap });
     const first = this.foundSite('first', undefined);
     const second = run.has('mirror') ? this.foundSite('second', first) : undefined;
     this.sites = second === undefined ? [first] : [first, second];
@@ -118,6 +120,7 @@ class StoreSimulation {
       settings,
       oldLevel,
       maxLosses,
+      hasSmallMessages: run.hasLargeMap && source === undefined,
       ...(source && { source }),
     });
   }

@@ -41,6 +41,8 @@ export type SiteParts = {
   readonly oldLevel: number | undefined;
   /** How many machines may lose their data in the whole run. */
   readonly maxLosses: number;
+  /** The NATS server has the smallest `max_payload` that a node accepts. */
+  readonly hasSmallMessages: boolean;
 };
 
 export class Site {
@@ -85,6 +87,7 @@ export class Site {
     ({ world: this.world, name: this.name, trace: this.trace, effects: this.effects, source: this.source } = parts);
     this.network = new Network(parts.world);
     this.network.hasSingleServer = false;
+    if (parts.hasSmallMessages) this.network.maxPayloadBytes = 32 * 1024;
     // NATS delivers at most once, and a plain request without a request id relies on that.
     this.network.mayDouble = (subject) => !subject.startsWith(`${subjectPrefix}.`);
     this.recentBytes = parts.world.pick([1000, 100_000]);

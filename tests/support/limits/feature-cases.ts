@@ -284,7 +284,16 @@ export const featureCases: LimitCases = {
       );
     },
   },
-  'cluster map': {
+  'cluster map': { file: 'tests/unit/node/cluster/map-size.test.ts', title: 'up to a limit of its own' },
+  'shards with a small `max_payload`': {
+    file: 'tests/unit/node/cluster/map-size.test.ts',
+    title: 'no more shards than a watch token has room for',
+  },
+  'status, view or history of the cluster': {
+    file: 'tests/unit/protocol/wire/json-parts.test.ts',
+    title: 'a response beyond the limit of parts is refused',
+  },
+  'cluster map below feature level 15': {
     file: 'tests/robustness/small-messages.test.ts',
     title: 'make the cluster map larger than a message',
   },

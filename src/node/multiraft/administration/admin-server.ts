@@ -15,7 +15,7 @@ import {
   type ShardId,
 } from '../../../base/index.js';
 import { metricsText } from '../../../protocol/metrics/index.js';
-import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import {
   type AdminAnswer,
   type AdminRequest,
@@ -27,6 +27,7 @@ import {
   errorAnswer,
   type FollowedMirror,
   type InspectedSource,
+  joiningParts,
   type Mirroring,
   type NodeLevel,
   type NodeStatus,
@@ -97,27 +98,27 @@ export class AdminServer {
 
   start(): void {
     const { bus, options } = this.parts;
-    this.subscription = bus.subscribe('client', adminSubject(options.cluster, options.nodeId), (message) => {
-      const { replyTo } = message;
-      void this.answer(message.payload).then((answer) => {
+    const receive = ({ payload, replyTo }: BusMessage): void => {
+      void this.answer(payload).then((answer) => {
         if (replyTo === undefined) return;
-        bus.publish('client', replyTo, this.encode(answer));
+        for (const part of this.encode(answer)) bus.publish('client', replyTo, part);
       });
-    });
+    };
+    this.subscription = bus.subscribe('client', adminSubject(options.cluster, options.nodeId), joiningParts(receive));
   }
 
   stop(): void {
     this.subscription?.unsubscribe();
   }
 
-  private encode(answer: AdminAnswer | ChangesAnswer): Buffer {
+  private encode(answer: AdminAnswer | ChangesAnswer): readonly Buffer[] {
     const { maxPayloadBytes } = this.parts.bus;
-    if ('lines' in answer) return encodeCopyPiece(answer.piece, answer.lines);
+    if ('lines' in answer) return [encodeCopyPiece(answer.piece, answer.lines)];
     if (!('notLed' in answer)) return encodeAnswer(answer, maxPayloadBytes, 'ask for one shard');
     const bytes = encodeChangesAnswer(answer);
-    if (bytes.length <= maxPayloadBytes) return bytes;
+    if (bytes.length <= maxPayloadBytes) return [bytes];
     const error = new RingraftError('TOO_LARGE', 'a version does not fit into a message of NATS (max_payload)');
-    return Buffer.from(JSON.stringify(errorAnswer(error)));
+    return [Buffer.from(JSON.stringify(errorAnswer(error)))];
   }
 
   private async answer(payload: Buffer): Promise<AdminAnswer | ChangesAnswer> {

@@ -25,7 +25,7 @@ export class MapServer {
       'client',
       mapSubject(options.cluster),
       ({ replyTo }) => {
-        if (replyTo !== undefined) bus.publish('client', replyTo, this.answer());
+        if (replyTo !== undefined) for (const part of this.answer()) bus.publish('client', replyTo, part);
       },
       { queue: queueGroup },
     );
@@ -35,11 +35,11 @@ export class MapServer {
     this.subscription?.unsubscribe();
   }
 
-  private answer(): Buffer {
+  private answer(): readonly Buffer[] {
     const { bus, maps, groups } = this.parts;
     const map = maps.current;
     const leaders = map.shards.map((shard) => groups.get(shard.id)?.leaderNode ?? null);
     const found: ClusterMapAnswer = { map, leaders };
-    return encodeAnswer(found, bus.maxPayloadBytes, 'raise it, the cluster map has no parts');
+    return encodeAnswer(found, bus.maxPayloadBytes, 'raise it');
   }
 }

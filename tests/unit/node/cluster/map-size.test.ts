@@ -3,7 +3,7 @@
  * space in the map.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../../../src/base/index.js';
+import { levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
 import { drain, join, settings } from '../../../../src/node/cluster/admin-commands.js';
 import {
   configureBucket,
@@ -13,7 +13,7 @@ import {
 } from '../../../../src/node/cluster/bucket-commands.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
-import { mapOverflow } from '../../../../src/node/cluster/map-size.js';
+import { mapOverflow, maxMapBytes } from '../../../../src/node/cluster/map-size.js';
 import { type ClusterMap, maxKeptBranches } from '../../../../src/protocol/wire/index.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';
 
@@ -31,9 +31,9 @@ function fill(start: ClusterMap, order: (map: ClusterMap, at: number) => ChangeD
   }
 }
 
-/** A map filled with buckets, and then with small changes to them. */
+/** A map that must fit into one message, filled with buckets, and then with small changes to them. */
 function fullMap(): ClusterMap {
-  const empty = aMap(8, [n1, n2, n3], { level: newestFeatureLevel });
+  const empty = aMap(8, [n1, n2, n3], { level: levelFor('largeMaps') - 1 });
   const map = fill(empty, (map, at) => createBucket(map, { op: 'createBucket', name: `b${at}` }));
   return fill(map, (map, at) => configureBucket(map, { op: 'configureBucket', name: `b${at}`, maxBytes: 10 ** 9 }));
 }
@@ -60,4 +60,20 @@ test('a full map still fits into a message after any number of managers', (t) =>
     map = after(map, { kind: 'leadersSpread', summary: '', branchMark: 2 ** 32 - 1 });
   const bytes = JSON.stringify({ map, leaders: map.shards.map(() => n1) }).length;
   t.true(bytes > 30_000 && bytes <= maxPayloadBytes, `${bytes} bytes`);
+});
+
+test('at the newest level the map may exceed a message, up to a limit of its own', (t) => {
+  const map = { ...fullMap(), level: newestFeatureLevel };
+  const draft = createBucket(map, { op: 'createBucket', name: 'more', description: 'x'.repeat(1000) });
+  t.is(mapOverflow(map, draft, maxPayloadBytes / 2), undefined);
+  const huge = { ...map, cluster: 'x'.repeat(maxMapBytes) };
+  t.regex(mapOverflow(huge, draft, maxPayloadBytes)?.message ?? '', /would take \d+ bytes, and its limit is/);
+});
+
+test('there are no more shards than a watch token has room for', (t) => {
+  const map = aMap(8, [n1, n2, n3], { level: newestFeatureLevel });
+  const overflow = (minShards: number, bytes: number) => mapOverflow(map, settings(map, { minShards }), bytes);
+  t.is(overflow(512, maxPayloadBytes), undefined);
+  t.like(overflow(513, maxPayloadBytes), { code: 'TOO_LARGE', fields: { bytes: 32_832 } });
+  t.is(overflow(4096, 256 * 1024), undefined);
 });

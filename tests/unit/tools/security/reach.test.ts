@@ -115,6 +115,7 @@ function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }:
   const { responder } = startService(bus, client, {
     ...{ prefix, cluster, version: '0', nodeId: nodeId('n1') },
     watches: {
+      shardCount: 1,
       ask: ({ bucket, selection }, asker) => {
         accesses.push({ method: 'watch', bucket: bucket.name, key: String(selection.prefix) });
         asker.fail(stopped);

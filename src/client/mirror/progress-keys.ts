@@ -34,9 +34,10 @@ export function progressKeysOf({ shards }: Pick<ClusterMap, 'shards'>, bucket: M
   const splitOff = shards.filter(({ split }) => split !== undefined).sort((one, other) => other.id - one.id);
   for (const shard of splitOff) {
     const at = inRingOrder.indexOf(shard);
-    const halves = tags.slice(at - 1, at + 1);
-    predecessors.set(keyOf(Math.max(...halves)), keyOf(Math.min(...halves)));
-    tags.splice(at - 1, 2, Math.min(...halves));
+    const [lower, upper] = tags.slice(at - 1, at + 1) as [number, number];
+    const kept = Math.min(lower, upper);
+    predecessors.set(keyOf(Math.max(lower, upper)), keyOf(kept));
+    tags.splice(at - 1, 2, kept);
     inRingOrder.splice(at, 1);
   }
 

@@ -78,8 +78,6 @@ t.test(
     t.ok(JSON.stringify(map).length > 2 * 32_768);
     await newcomer.put('padding7', 'k', 'v');
     t.equal(await cluster.output('get', 'k', '--bucket', 'padding7').then((text) => text.trim()), 'v');
-    cluster.joinNode('n2');
-    await until('n2 has the map', async () => (await newcomer.mapEpoch('n2').catch(() => 0)) > map.epoch);
 
     const old = await connect({ servers: cluster.nats.url });
     const current = await connectNew({ servers: cluster.nats.url });
@@ -91,6 +89,9 @@ t.test(
     // Released clients read the first response.
     const first = await old.request(mapSubject(map.cluster), '', { timeout: 120_000 });
     t.match(first.json(), { error: { code: 'TOO_LARGE', message: /max_payload.*release 0\.3/ } });
+
+    cluster.joinNode('n2');
+    await until('n2 has the map', async () => (await newcomer.mapEpoch('n2').catch(() => 0)) > map.epoch);
   },
 );
 

@@ -92,7 +92,7 @@ test('a node with a replica of each of 4096 shards still fits its status into a 
   t.true(bytes < 1024 * 1024, `${bytes} bytes`);
 });
 
-test('a status that fits no message is TOO_LARGE, and a single shard can still be requested', async (t) => {
+test('a status that fits no message is TOO_LARGE to a client that knows no parts, and a single shard can still be requested', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock, { maxPayloadBytes: 2000 });
   const server = new AdminServer({

@@ -4,6 +4,7 @@
  * after another, because a cluster goes on compacting while it is idle.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
+import { availableMemoryVariable } from '../../src/protocol/config/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { releasedBuild, releases } from '../upgrade/releases.js';
 import { type Figures, figureRows, runCourse } from './big-data-course.js';
@@ -17,6 +18,7 @@ const specs = {
   value: { default: 256, least: 24, describe: 'size of each value, which is incompressible' },
   shards: { default: 16, least: 1, describe: 'number of shards' },
   seconds: { default: 15, least: 1, describe: 'duration of the gets, and of the scans' },
+  available: { default: 512, least: 512, describe: "each node's available memory in MiB; 512 gives the sizes of 0.2" },
   memory: { default: 0, least: 0, describe: "each node's --memory in MiB, which it must keep to; 0: none" },
   old: { default: 1, least: 0, describe: '0: skip release 0.2' },
   etcd: { default: 1, least: 0, describe: '0: skip etcd' },
@@ -25,9 +27,9 @@ type Options = OptionValues<typeof specs>;
 
 const mebibyte = 1024 * 1024;
 
-const clusterOf = ({ shards, memory }: Options) => ({
+const clusterOf = ({ shards, available, memory }: Options) => ({
   shards,
-  environment: allocatorSettings,
+  environment: { ...allocatorSettings, [availableMemoryVariable]: `${available}MiB` },
   settings: memory === 0 ? {} : { memory: `${memory}MiB` },
 });
 

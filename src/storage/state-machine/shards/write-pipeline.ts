@@ -44,7 +44,7 @@ export type PendingLimits = {
    */
   readonly added: number;
   readonly ageMs: number;
-  /** The number of records that are put into a batch before yielding to the event loop. */
+  /** The number of records that are put into a batch before yielding to the event loop, while the limits above hold. */
   readonly recordsATurn: number;
 };
 
@@ -52,6 +52,10 @@ const bytesOfShard = 1024 * 1024;
 const maxBytes = 32 * 1024 * 1024;
 /** The share of the cache that pending changes may take. */
 const pendingShare = 0.25;
+/** The multiple of `recordsATurn` that a turn copies once the waiting changes reach twice their limit. */
+const maxCatchUpFactor = 16;
+/** The multiple of `bytesOfShard` up to which a batch then takes further shards. */
+const maxBatchFactor = 4;
 
 /** The limits for a cache of this size. Pending changes take their memory from the cache. */
 export const pendingLimits = (cacheBytes: number): PendingLimits => ({
@@ -102,6 +106,11 @@ export class WritePipeline {
   private batchNumber = 1;
   private readonly written = new Map<ShardId, ShardPosition>();
   private writing = false;
+  /**
+   * The `excessFactor` when the batch in flight began. One turn can apply thousands of records, and a batch takes several turns.
+   * Unless batches then grow and are filled faster, pending changes and the log grow for as long as such a load lasts.
+   */
+  private catchUpFactor = 1;
   private timer: Timer | undefined;
   private syncs: Sync[] = [];
   private betweenActions: (() => void)[] = [];
@@ -175,6 +184,12 @@ export class WritePipeline {
     pending.countedBytes = bytes;
     pending.countedAdded = added;
     return bytes;
+  }
+
+  /** How far the waiting changes exceed their limits: 1 if they do not, and `maxCatchUpFactor` from twice the limits on. */
+  private get excessFactor(): number {
+    const excess = Math.max(this.waitingBytes / this.limits.bytes, this.waitingAdded / this.limits.added) - 1;
+    return Math.min(maxCatchUpFactor, 1 + Math.floor(maxCatchUpFactor * Math.max(0, excess)));
   }
 
   private get isDue(): boolean {
@@ -282,6 +297,7 @@ export class WritePipeline {
       for (const { done } of this.syncs.splice(0)) done(failure);
       return;
     }
+    this.catchUpFactor = this.excessFactor;
     const next = this.alone.shift();
     if (next !== undefined) this.begin(next.batch, [next.part], []);
     else if (this.waiting.size > 0 || this.strays.length > 0 || this.syncs.length > 0) this.write();
@@ -290,10 +306,11 @@ export class WritePipeline {
   /** Picks the shards for the next batch: hurried ones first, then the longest waiting, until the batch is full. */
   private takeShards(): ShardState[] {
     const taken: ShardState[] = [];
+    const fullBytes = this.limits.bytesOfShard * Math.min(this.catchUpFactor, maxBatchFactor);
     let bytes = 0;
     for (const shards of [this.hurried, this.waiting]) {
       for (const shard of shards) {
-        if (bytes >= this.limits.bytesOfShard) break;
+        if (bytes >= fullBytes) break;
         bytes += this.takeOut(shard);
         taken.push(shard);
       }
@@ -354,7 +371,7 @@ export class WritePipeline {
    * event loop.
    */
   private fill(parts: readonly Writing[], next: number, done: () => void): void {
-    let left = this.limits.recordsATurn;
+    let left = this.limits.recordsATurn * this.catchUpFactor;
     let at = next;
     while (at < parts.length && left > 0) {
       const { values, indexed } = (parts[at] as Writing).pending;

@@ -468,3 +468,17 @@ test('thousands of records fill a batch over many turns, and concurrent mutation
   await reference.settle();
   t.deepEqual(after.dump, reference.dump);
 });
+
+test('pending changes stay bounded while every turn applies more records than `recordsATurn`', async (t) => {
+  const pending = { bytesOfShard: 4000, bytes: 1e6, added: 100, ageMs: 3000, recordsATurn: 8 };
+  const some = await Shards.open(undefined, { cacheBytes: 1e6, pending });
+  let mostUnwritten = 0;
+  for (let round = 0; round < 100; round++) {
+    const keys = Array.from({ length: 10 }, (_, at) => `${round}-${at}`);
+    for (const id of shards) await some.put(id, keys, 'value');
+    await some.clock.turn();
+    await some.finish();
+    mostUnwritten = Math.max(mostUnwritten, some.store.statistics.unwrittenEntries);
+  }
+  t.true(mostUnwritten <= 5 * pending.added, `${mostUnwritten} of 3000 records`);
+});

@@ -50,6 +50,23 @@ for (const { name, make } of fixtures) {
       t.deepEqual(await getValues(engine, ['b', 'a', 'none', '\xff']), ['value of b', '', undefined, 'value of \xff']);
     }));
 
+  // The hint is not for ranges with values in value files.
+  if (name !== 'with value files')
+    test(`${name}: with firstBytesOnly, a value keeps its first byte unless that is above 0x7f`, (t) =>
+      withEngine(async (engine) => {
+        const values = ['', '\x00', '\x03\xff\x00', '\x7f\x80', '\xc2\x82', '\xc0\x82', '\x80'];
+        await writeChanges(
+          engine,
+          values.map((value, at): Change => [`k${at}`, value]),
+        );
+        const found = await drain(engine.iterate({ ...everything, firstBytesOnly: true }));
+        const firstOf = (value: string): string => (value >= '\x80' ? 'high' : value.slice(0, 1));
+        t.deepEqual(
+          found.map(([, value]) => firstOf(value)),
+          values.map(firstOf),
+        );
+      }));
+
   test(`${name}: ranges include gte and exclude lt, either way round, with or without values`, (t) =>
     withEngine(async (engine) => {
       await writeChanges(

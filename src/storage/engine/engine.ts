@@ -36,6 +36,11 @@ export type EngineRange = {
   readonly reverse?: boolean;
   /** If set, values are returned empty. */
   readonly keysOnly?: boolean;
+  /**
+   * A hint that only the first byte of each value is needed. The engine may then return just that byte, or 0xff in place of one
+   * above 0x7f. The range must have no values in value files.
+   */
+  readonly firstBytesOnly?: boolean;
   /** A hint of how many bytes are worth reading ahead. */
   readonly readAheadBytes?: number;
 };

@@ -18,10 +18,10 @@ declare module 'level-rocksdb' {
      * The read-ahead buffer, consumed from the end: key, value, key, value... A conformance test checks that this field
      * exists.
      */
-    readonly cache: Buffer[] | null;
+    readonly cache: (Buffer | string)[] | null;
     /** Whether the read-ahead buffer holds the last pairs of the range. */
     readonly finished: boolean;
-    next(callback: (error: Error | null | undefined, key?: Buffer, value?: Buffer) => void): void;
+    next(callback: (error: Error | null | undefined, key?: Buffer, value?: Buffer | string) => void): void;
     seek(target: Buffer): void;
     end(callback: (error?: Error | null) => void): void;
   };

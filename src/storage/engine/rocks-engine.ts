@@ -115,10 +115,16 @@ class RocksBatch implements EngineBatch {
   }
 }
 
+const asciiBytes = Array.from({ length: 0x80 }, (_, byte) => Buffer.of(byte));
+const otherByte = Buffer.of(0xff);
+
+/** The binding decodes a string as UTF-8, which preserves only ASCII. */
+const firstByteOf = (text: string): Buffer =>
+  text === '' ? emptyBytes : (asciiBytes[text.charCodeAt(0)] ?? otherByte);
+
 class RocksRangeIterator implements EngineIterator {
   constructor(
     private readonly iterator: RocksIterator,
-    private readonly keysOnly: boolean,
     private readonly database: { readonly isClosed: boolean },
   ) {}
 
@@ -151,8 +157,8 @@ class RocksRangeIterator implements EngineIterator {
     }
   }
 
-  private add(pairs: EnginePair[], key: Buffer, value: Buffer | undefined): void {
-    pairs.push([key, this.keysOnly || value === undefined ? emptyBytes : value]);
+  private add(pairs: EnginePair[], key: Buffer, value: Buffer | string | undefined): void {
+    pairs.push([key, typeof value === 'string' ? firstByteOf(value) : (value ?? emptyBytes)]);
   }
 
   seek(key: Buffer): void {
@@ -252,7 +258,14 @@ class RocksEngine implements Engine {
     return new RocksBatch(this.batches, this.deletions);
   }
 
-  iterate({ gte, lt, reverse = false, keysOnly = false, readAheadBytes }: EngineRange): EngineIterator {
+  iterate({
+    gte,
+    lt,
+    reverse = false,
+    keysOnly = false,
+    firstBytesOnly = false,
+    readAheadBytes,
+  }: EngineRange): EngineIterator {
     if (this.batches === undefined) throw notOpen();
     const options = {
       gte,
@@ -260,10 +273,11 @@ class RocksEngine implements Engine {
       reverse,
       values: !keysOnly,
       keyAsBuffer: true,
-      valueAsBuffer: true,
+      // Each Buffer from the binding has memory of its own, which costs more than reading the pair. A string is cheap.
+      valueAsBuffer: !keysOnly && !firstBytesOnly,
       ...(readAheadBytes === undefined ? {} : { highWaterMark: readAheadBytes }),
     };
-    return new RocksRangeIterator(this.db.iterator(options), keysOnly, this.batches);
+    return new RocksRangeIterator(this.db.iterator(options), this.batches);
   }
 
   readonly memoryUse = (): EngineMemoryUse | undefined => {

@@ -22,7 +22,7 @@ export type ValueHead = {
   readonly bytes: number;
 };
 
-/** A stored value of at least this size is large and gets a head. No smaller value is kept in a value file. */
+/** A stored value of at least this size is large and gets a head. */
 export const minHeadedBytes = 512;
 
 const smallKind = 2;
@@ -44,6 +44,15 @@ export function indexEntryOf(encoded: Buffer, featureLevel: number): Buffer {
 
 /** `unknown` means that the value may have any size. */
 export type IndexEntry = ValueHead | 'small' | 'unknown';
+
+/** What the first byte of an entry tells. Undefined for a head, which only the whole entry has. */
+export function entryByFirstByte(entry: Buffer): Exclude<IndexEntry, ValueHead> | undefined {
+  if (entry[0] === headKind) return undefined;
+  return entry[0] === smallKind ? 'small' : 'unknown';
+}
+
+/** The size of the entry that begins with this byte. */
+export const entryBytesByFirstByte = (entry: Buffer): number => (entry[0] === headKind ? headBytes : 1);
 
 export function decodeIndexEntry(entry: Buffer): IndexEntry {
   if (entry.length === 1 && entry[0] === smallKind) return 'small';

@@ -70,8 +70,12 @@ export type PageParts = {
 
 export type ScanParts = PageParts & { readonly reader: Reader };
 
-/** `entry` is the key's entry in the ordered index, if the name comes from there. */
-export type Candidate = { readonly name: Buffer; readonly key: Buffer; readonly entry?: IndexEntry };
+/** `entry` is the key's entry in the ordered index, if the name comes from there. A head is left out, and looked up. */
+export type Candidate = {
+  readonly name: Buffer;
+  readonly key: Buffer;
+  readonly entry?: Exclude<IndexEntry, ValueHead> | undefined;
+};
 
 export type NameSlice = {
   /** The matching names, in order. */
@@ -200,7 +204,7 @@ class Page {
     for (const { name, key, entry } of this.unplanned.slice(0, count)) {
       const head = parts.reader.heads.peek(bucketId, key);
       const item = { name, key, entry: head === undefined ? (entry ?? 'unknown') : head, held: query.holding?.(key) };
-      if (head === undefined && (entry === undefined || isHead(entry))) asked.push(item);
+      if (head === undefined && entry === undefined) asked.push(item);
       this.planned.push(item);
     }
     this.unplanned = this.unplanned.slice(count);

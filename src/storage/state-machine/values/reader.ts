@@ -54,6 +54,8 @@ export class Reader {
   private readonly replacing = new Set<(name: string) => boolean>();
   readonly statistics = { hits: 0, misses: 0 };
   readonly heads: HeadReads;
+  /** For each bucket, the mean size of the ordered index's pairs that a scan last read. */
+  readonly indexPairBytes = new Map<BucketId, number>();
 
   constructor(
     private readonly engine: Engine,

@@ -6,11 +6,12 @@
  */
 import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
 import type { EngineIterator, EnginePair, EngineRange } from '../../engine/index.js';
-import { decodeIndexEntry } from '../records/index-entries.js';
+import { entryByFirstByte, entryBytesByFirstByte } from '../records/index-entries.js';
 import { indexKey, indexRange, userKeyOfIndexKey } from '../records/keys.js';
 import { AddedCursor, type AddedKeys } from './added-keys.js';
 import { type Candidate, type Names, type PageParts, type PageQuery, readPage, type ScanCallback } from './page.js';
 import { maxSliceKeys } from './page-budget.js';
+import type { Reader } from './reader.js';
 
 export type ScanQuery = PageQuery & {
   readonly gte: Buffer;
@@ -26,19 +27,27 @@ export type ScanQuery = PageQuery & {
 const minSliceKeys = 16;
 /** The typical size of an index key. */
 const usualKeyBytes = 32;
+/** Keys differ in length, and reading a few pairs too many costs less than a second read. */
+const readAheadMargin = 1.1;
 
 /**
  * How many index entries a query reads at a time, and about how many bytes that is. Some entries belong to shards that
  * are not queried.
  */
-export function slicesFor({ limit, share, budget }: Pick<ScanQuery, 'limit' | 'share' | 'budget'>): {
+export function slicesFor(
+  { limit, share, budget }: Pick<ScanQuery, 'limit' | 'share' | 'budget'>,
+  pairBytes = usualKeyBytes,
+): {
   readonly sliceKeys: number;
   readonly readAheadBytes: number;
 } {
   // One extra key tells whether there are more.
   const sliceKeys = Math.min(budget?.sliceKeys ?? maxSliceKeys, Math.max(minSliceKeys, Math.ceil((limit + 1) / share)));
-  return { sliceKeys, readAheadBytes: sliceKeys * usualKeyBytes };
+  return { sliceKeys, readAheadBytes: Math.ceil(sliceKeys * pairBytes) };
 }
+
+const meanBytesOf = (entries: readonly EnginePair[]): number =>
+  entries.reduce((sum, [key, entry]) => sum + key.length + entryBytesByFirstByte(entry), 0) / entries.length;
 
 /**
  * Merges index entries with the added keys up to the last entry. Without entries, it returns all remaining added keys.
@@ -57,14 +66,17 @@ function merge(entries: readonly EnginePair[], added: AddedCursor): Candidate[] 
     const name = next === undefined ? '' : mapKey(key);
     while (next !== undefined && added.precedes(next, name)) take(next);
     if (next === name) take(name);
-    else merged.push({ name: key, key, entry: decodeIndexEntry(entry) });
+    else merged.push({ name: key, key, entry: entryByFirstByte(entry) });
   }
   if (entries.length === 0) while (next !== undefined) take(next);
   return merged;
 }
 
 export function scan(
-  parts: PageParts & { readonly iterateIndex?: (range: EngineRange) => Pick<EngineIterator, 'next' | 'close'> },
+  parts: PageParts & {
+    readonly reader: Partial<Pick<Reader, 'indexPairBytes'>>;
+    readonly iterateIndex?: (range: EngineRange) => Pick<EngineIterator, 'next' | 'close'>;
+  },
   addedKeys: readonly AddedKeys[],
   bucketId: BucketId,
   query: ScanQuery,
@@ -77,12 +89,15 @@ export function scan(
   }
   const sources = addedKeys.map((keys) => keys.sorted(bucketId));
   const added = new AddedCursor(sources, mapKey(gte), lt === undefined ? undefined : mapKey(lt), reverse);
-  const { sliceKeys, readAheadBytes } = slicesFor(query);
-  const range = { ...indexRange(bucketId, gte, lt), reverse, readAheadBytes };
+  const { indexPairBytes } = parts.reader;
+  const pairBytes = indexPairBytes?.get(bucketId);
+  const { sliceKeys, readAheadBytes } = slicesFor(query, pairBytes && pairBytes * readAheadMargin);
+  const range = { ...indexRange(bucketId, gte, lt), reverse, firstBytesOnly: true, readAheadBytes };
   const iterator = parts.iterateIndex?.(range) ?? parts.engine.iterate(range);
   const names: Names = {
     next: (found) =>
       iterator.next(sliceKeys, (error, entries) => {
+        if (error === undefined && entries.length > 0) indexPairBytes?.set(bucketId, meanBytesOf(entries));
         const all = error === undefined ? merge(entries, added) : [];
         const last = entries.length === 0 ? undefined : all.at(-1)?.name;
         found(error, { wanted: all.filter(({ key }) => accept(key)), entries: all.length, last });

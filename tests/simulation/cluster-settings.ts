@@ -8,6 +8,8 @@ import type { World } from './world.js';
 /** So small that nearly all values go to value files, and garbage collection runs constantly. */
 const valueLimits: ValueLimits = {
   minValueBytes: 14,
+  minSmallValueBytes: 14,
+  largeTreeBytes: 0,
   minCompressibleBytes: 14,
   minFileBytes: 600,
   maxFileBytes: 4000,

@@ -66,7 +66,9 @@ class ValueSimulation {
     this.disk = new ValueDisk(world, (delayMs, action) => this.life?.schedule(delayMs, action));
     const fileBytes = world.pick([1000, 4000]);
     this.limits = {
-      minValueBytes: 100,
+      minValueBytes: 200,
+      minSmallValueBytes: 100,
+      largeTreeBytes: 0,
       minCompressibleBytes: 200,
       minFileBytes: fileBytes,
       maxFileBytes: 2 * fileBytes,

@@ -10,7 +10,15 @@ import type { EngineBatch } from '../engine/index.js';
 import type { DiskFile } from '../wal/index.js';
 import type { Chunk } from './chunk.js';
 import type { FileTable, KnownFile } from './file-table.js';
-import { encodeChunkHead, encodeFileRecord, encodePointer, recordKey, type Sample } from './format.js';
+import {
+  chunkHeadBytes,
+  encodeChunkHead,
+  encodeFileRecord,
+  encodePointer,
+  entryHeadBytes,
+  recordKey,
+  type Sample,
+} from './format.js';
 import type { OpenFiles } from './open-files.js';
 import type { ValueLimits } from './options.js';
 
@@ -38,6 +46,7 @@ function nextSampleOffset({ file, maxBytes, sampledRanges }: Current): number {
 
 export class Appender {
   private current: Current | undefined;
+  private creating: KnownFile | undefined;
 
   constructor(
     private readonly table: FileTable,
@@ -46,7 +55,7 @@ export class Appender {
   ) {}
 
   isWriting(file: KnownFile): boolean {
-    return this.current?.file === file;
+    return this.current?.file === file || this.creating === file;
   }
 
   /** Writes the values, and puts their pointers and the file's record into the batch. */
@@ -65,10 +74,14 @@ export class Appender {
       chunk.release();
     }
     let offset = file.bytes + head.length;
+    // For sampling, each directory entry counts with its own value. Otherwise the first value would represent the whole directory,
+    // which for small values is a tenth of the file.
+    let sampledBytes = file.bytes + chunkHeadBytes;
     for (const { key, bytes, isCompressed, seal, isReplaced } of chunk.values) {
       if (!isReplaced) batch.put(key, encodePointer({ isCompressed, file: file.number, offset, bytes, seal }));
+      sampledBytes += entryHeadBytes + key.length + bytes;
       let weight = 0;
-      for (; nextSampleOffset(current) < offset + bytes; current.sampledRanges++) weight++;
+      for (; nextSampleOffset(current) < sampledBytes; current.sampledRanges++) weight++;
       if (weight > 0) samples.push({ key: ownCopy(key), offset, weight });
       offset += bytes;
     }
@@ -88,7 +101,11 @@ export class Appender {
     const { minFileBytes, maxFileBytes } = this.limits;
     const maxBytes = Math.min(maxFileBytes, Math.max(minFileBytes, table.bytes / filesWanted));
     const file = table.add();
-    this.current = { file, handle: await this.disk.create(file.number), maxBytes, samples: [], sampledRanges: 0 };
+    this.creating = file;
+    const handle = await this.disk.create(file.number).finally(() => {
+      this.creating = undefined;
+    });
+    this.current = { file, handle, maxBytes, samples: [], sampledRanges: 0 };
     return this.current;
   }
 

@@ -4,11 +4,11 @@
  * Invariant: a file that the tree no longer refers to is removed only after every reader that saw the earlier tree has
  * finished.
  */
-import { emptyBytes, type Logger, messageOf } from '../../base/index.js';
+import { type Logger, lowerBound, messageOf } from '../../base/index.js';
 import type { OpenFiles } from './open-files.js';
 
 /** The length of a key prefix that is enough to tell which range the key is in. */
-export const keyStartBytes = 8;
+const keyStartBytes = 8;
 
 export type KnownFile = {
   readonly number: number;
@@ -16,8 +16,8 @@ export type KnownFile = {
   bytes: number;
   /** The live bytes as the reclaimer last estimated them from samples. Bytes written since then count as live. */
   liveBytes: number;
-  /** The concatenated key prefixes of the file's live samples, each repeated as often as its weight. */
-  liveKeyStarts: Buffer;
+  /** The key prefixes (`startOf`) of the file's live samples in ascending order, each repeated as often as its weight. */
+  liveKeyStarts: readonly bigint[];
   /** After a failed attempt to reclaim the file, the time before which it is not tried again. */
   restsUntilMs: number;
 };
@@ -65,7 +65,7 @@ export class FileTable {
   add(found?: { readonly number: number; readonly bytes: number }): KnownFile {
     const { number = this.lastNumber + 1, bytes = 0 } = found ?? {};
     const isOfThisIncarnation = found === undefined;
-    const file = { number, isOfThisIncarnation, bytes, liveBytes: bytes, liveKeyStarts: emptyBytes, restsUntilMs: 0 };
+    const file = { number, isOfThisIncarnation, bytes, liveBytes: bytes, liveKeyStarts: [], restsUntilMs: 0 };
     this.files.set(number, file);
     this.lastNumber = Math.max(this.lastNumber, number);
     this.bytes += bytes;
@@ -143,15 +143,11 @@ export class FileTable {
     const [from, to] = [startOf(gte), startOf(lt)];
     let bytes = 0;
     for (const { liveBytes, liveKeyStarts: starts } of this.files.values()) {
-      let count = 0;
-      for (let at = 0; at < starts.length; at += keyStartBytes) {
-        const start = starts.readBigUInt64BE(at);
-        if (start >= from && start < to) count++;
-      }
-      if (count > 0) bytes += (liveBytes * count * keyStartBytes) / starts.length;
+      const count = lowerBound(starts, (start) => start < to) - lowerBound(starts, (start) => start < from);
+      if (count > 0) bytes += (liveBytes * count) / starts.length;
     }
     return Math.round(bytes);
   }
 }
 
-const startOf = (key: Buffer): bigint => Buffer.concat([key], keyStartBytes).readBigUInt64BE();
+export const startOf = (key: Buffer): bigint => Buffer.concat([key], keyStartBytes).readBigUInt64BE();

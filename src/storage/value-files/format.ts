@@ -56,7 +56,7 @@ export type Placed = { readonly key: Buffer; readonly offset: number; readonly b
 
 const chunkMagic = 0x56414c53;
 export const chunkHeadBytes = 16;
-const entryHeadBytes = 8;
+export const entryHeadBytes = 8;
 
 /** Encodes the header and the directory, which precede the values of a chunk. */
 export function encodeChunkHead(values: readonly Pick<Placed, 'key' | 'bytes'>[]): Buffer {

@@ -37,8 +37,12 @@ export type MoverParts = ValueFileParts & {
 /** Pauses between two slices. Rejects when the work must stop. */
 type Pause = () => Promise<void>;
 
+const nothingPassed = { bytes: 0, values: 0 };
+
 export class Mover {
   movedBytes = 0;
+  /** The leading part of the file being emptied that has no live value left. */
+  passed = nothingPassed;
   private memory: Buffer | undefined;
 
   constructor(private readonly parts: MoverParts) {}
@@ -48,7 +52,16 @@ export class Mover {
    * moved.
    */
   async empty(file: KnownFile, rest: Pause): Promise<void> {
-    const { tree, table, line, fresh, lasting } = this.parts;
+    try {
+      await this.moveAll(file, rest);
+      await this.withSpace(0, () => this.remove(file), file.bytes);
+    } finally {
+      this.passed = nothingPassed;
+    }
+  }
+
+  private async moveAll(file: KnownFile, rest: Pause): Promise<void> {
+    const { line, fresh, lasting } = this.parts;
     // Once this task of the write queue has run, nothing more is appended to the file, and every pointer into it is in
     // the tree.
     await line.take(async () => {
@@ -59,6 +72,7 @@ export class Mover {
       for (const value of values) {
         if (this.isFull(slice, value)) {
           await this.move(file, slice);
+          this.passed = { bytes: value.offset, values: this.passed.values + slice.length };
           slice = [];
           await rest();
         }
@@ -66,15 +80,17 @@ export class Mover {
       }
     }
     await this.move(file, slice);
-    const remove = async (): Promise<void> => {
-      const batch = tree.batch();
-      batch.delete(recordKey(file.number));
-      // The sync makes all earlier batches durable, including those that replaced or deleted the values found dead.
-      await line.take(() => writeDurably(batch));
-      table.release(file);
-      await table.untilRemoved();
-    };
-    await this.withSpace(0, remove, file.bytes);
+  }
+
+  private async remove(file: KnownFile): Promise<void> {
+    const { tree, table, line } = this.parts;
+    const batch = tree.batch();
+    batch.delete(recordKey(file.number));
+    // The sync makes all earlier batches durable, including those that replaced or deleted the values found dead.
+    await line.take(() => writeDurably(batch));
+    table.release(file);
+    this.passed = nothingPassed;
+    await table.untilRemoved();
   }
 
   private withSpace(bytes: number, write: () => Promise<void>, freedBytes = 0): Promise<void> {

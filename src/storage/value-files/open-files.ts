@@ -4,9 +4,11 @@ import { isMissing } from '../../base/index.js';
 import type { Disk, DiskFile } from '../wal/index.js';
 import { fileOfName, nameOfFile } from './format.js';
 
-const maxOpenFiles = 256;
+/** Random reads touch all files alike, so with more files than this, many reads must first open theirs. */
+const maxOpenFiles = 1024;
 
-type Opened = { readonly opening: Promise<DiskFile>; users: number };
+/** `handle` is the result of `opening`, once that is known. */
+type Opened = { readonly opening: Promise<DiskFile>; handle?: DiskFile; users: number };
 
 export class OpenFiles {
   /** In LRU order, least recently used first. */
@@ -40,18 +42,35 @@ export class OpenFiles {
     return this.use(file, (handle) => handle.read(offset, bytes, into));
   }
 
+  /** See `DiskFile.readNow`. Also returns undefined if the file is not open or the read fails, and `read` then tells why. */
+  readNow(file: number, offset: number, bytes: number): Buffer | undefined {
+    const { opened } = this;
+    const one = opened.get(file);
+    if (one === undefined) return undefined;
+    if (opened.size >= maxOpenFiles) {
+      opened.delete(file);
+      opened.set(file, one);
+    }
+    try {
+      return one.handle?.readNow?.(offset, bytes);
+    } catch {
+      return undefined;
+    }
+  }
+
   sizeBytes(file: number): Promise<number> {
     return this.use(file, (handle) => handle.sizeBytes());
   }
 
   private async use<T>(file: number, work: (handle: DiskFile) => Promise<T>): Promise<T> {
     const { opened } = this;
-    const one = opened.get(file) ?? { opening: this.disk.open(this.pathOf(file)), users: 0 };
+    const one: Opened = opened.get(file) ?? { opening: this.disk.open(this.pathOf(file)), users: 0 };
     opened.delete(file);
     opened.set(file, one);
     one.users++;
     try {
-      return await work(await one.opening);
+      one.handle ??= await one.opening;
+      return await work(one.handle);
     } catch (error) {
       // Drops the handle, so that the next use reopens the file.
       if (opened.get(file) === one) opened.delete(file);

@@ -19,8 +19,11 @@ export type ValueRules = {
 };
 
 export type ValueLimits = {
-  /** Smaller values stay in the tree. */
+  /** Smaller values stay in the tree while it is small. */
   readonly minValueBytes: number;
+  /** Replaces `minValueBytes` while the tree's files have at least `largeTreeBytes` (`Threshold`). */
+  readonly minSmallValueBytes: number;
+  readonly largeTreeBytes: number;
   /**
    * Smaller compressible values stay in the tree. The tree compresses blocks of this size, and several values compress
    * better than one.
@@ -44,6 +47,8 @@ const mebibyte = 1024 * 1024;
 
 export const defaultValueLimits: ValueLimits = {
   minValueBytes: 512,
+  minSmallValueBytes: 128,
+  largeTreeBytes: 128 * mebibyte,
   minCompressibleBytes: 4096,
   minFileBytes: 4 * mebibyte,
   maxFileBytes: 64 * mebibyte,

@@ -8,7 +8,7 @@
  */
 import { BackgroundWork, messageOf, type Timer } from '../../base/index.js';
 import { isDiskFullError } from '../engine/index.js';
-import { type FileTable, type KnownFile, keyStartBytes } from './file-table.js';
+import { type FileTable, type KnownFile, startOf } from './file-table.js';
 import { decodeFileRecord, nameOfFile, recordKey, type Sample } from './format.js';
 import type { Mover, MoverParts } from './mover.js';
 import { livePointers, lookUp } from './tree-reads.js';
@@ -47,10 +47,12 @@ const tightSurveyPauseFactor = 1;
  * log need too.
  */
 const filesAtOnce = 2;
+/** A paced writer waits for a file to be removed only if the file has at most this many values. */
+const maxValuesWaitedFor = 4096;
 const backoffAfterFailureMs = 60_000;
 const backoffWithoutSpaceMs = 1000;
 
-/** A writer that waits until the files together have at most `maxBytes`. */
+/** A writer that waits until `uncollectedBytes` is at most `maxBytes`. */
 type PacedWriter = { readonly maxBytes: number; readonly resume: () => void };
 
 export class Reclaimer {
@@ -92,6 +94,11 @@ export class Reclaimer {
     await this.running;
   }
 
+  /** Whether the files are above the space amplification at which collection starts. */
+  get hasTooMuchGarbage(): boolean {
+    return this.isOver(this.allowedRatio);
+  }
+
   /** Called after a batch was written that may have replaced or deleted values in files. */
   noteChange(): void {
     this.hasChanged = true;
@@ -105,13 +112,22 @@ export class Reclaimer {
    */
   pace(bytes: number, resume: () => void): void {
     if (this.running === undefined || !this.isOver(urgentSpaceRatio)) resume();
-    else this.paced.push({ maxBytes: this.table.bytes - 2 * bytes, resume });
+    else this.paced.push({ maxBytes: this.uncollectedBytes - 2 * bytes, resume });
+  }
+
+  /**
+   * The total file size, less the part of a file of many values that the mover has passed. Emptying such a file takes many seconds,
+   * which is too long for a writer to wait.
+   */
+  private get uncollectedBytes(): number {
+    const { bytes, values } = this.mover.passed;
+    return this.table.bytes - (values > maxValuesWaitedFor ? bytes : 0);
   }
 
   private resumeWriters(): void {
     const isBehind = this.running !== undefined && this.isOver(urgentSpaceRatio);
     for (const writer of this.paced.splice(0)) {
-      if (isBehind && this.table.bytes > writer.maxBytes) this.paced.push(writer);
+      if (isBehind && this.uncollectedBytes > writer.maxBytes) this.paced.push(writer);
       else writer.resume();
     }
   }
@@ -157,6 +173,7 @@ export class Reclaimer {
     const { clock, logger, line } = this.parts;
     const work = new BackgroundWork(clock);
     const rest = async (): Promise<void> => {
+      this.resumeWriters();
       if (!this.isOver(urgentSpaceRatio)) await work.rest();
       if (this.state === 'stopped') throw new Error('stopped');
     };
@@ -206,7 +223,9 @@ export class Reclaimer {
     for (const file of this.table.files.values()) {
       const isWorthIt = isOver ? liveShare(file) * ratio < 1 : file.liveBytes === 0;
       if (!isWorthIt || file.restsUntilMs > nowMs) continue;
-      const isInUse = !isOver && this.wasAppending && (fresh.isWriting(file) || lasting.isWriting(file));
+      // An open file that is empty is receiving its first chunk.
+      const isAppendedTo = file.bytes === 0 || (!isOver && this.wasAppending);
+      const isInUse = isAppendedTo && (fresh.isWriting(file) || lasting.isWriting(file));
       // A file that is in use, or whose live values do not fit on the disk, is considered again later.
       if (isInUse || (file.liveBytes > 0 && !hasSpaceFor(file.liveBytes))) this.hasChanged = true;
       else if (worst === undefined || liveShare(file) < liveShare(worst)) worst = file;
@@ -239,12 +258,9 @@ export class Reclaimer {
     const { bytes = 0, samples = [] } = decodeFileRecord(record) ?? {};
     const pointers = await livePointers(tree, file.number, samples);
     const live = samples.filter((_, at) => pointers[at] !== undefined);
-    const starts = Buffer.alloc(weightOf(live) * keyStartBytes);
-    let at = 0;
-    for (const { key, weight } of live) {
-      for (let left = weight; left > 0; left--, at += keyStartBytes) key.copy(starts, at, 0, keyStartBytes);
-    }
-    file.liveKeyStarts = starts;
+    file.liveKeyStarts = live
+      .sort((one, other) => Buffer.compare(one.key, other.key))
+      .flatMap(({ key, weight }) => new Array<bigint>(weight).fill(startOf(key)));
     // Bytes that were just appended are live, but not in the file's record yet.
     const newBytes = file.isOfThisIncarnation ? Math.max(0, file.bytes - bytes) : 0;
     file.liveBytes = Math.round((bytes * weightOf(live)) / Math.max(1, weightOf(samples))) + newBytes;

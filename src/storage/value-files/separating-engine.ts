@@ -19,6 +19,7 @@ import { Mover, type MoverParts } from './mover.js';
 import { OpenFiles } from './open-files.js';
 import type { ValueFileParts } from './options.js';
 import { Reclaimer } from './reclaimer.js';
+import { Threshold } from './threshold.js';
 import { lookUp, pagesIn } from './tree-reads.js';
 import { TreeWriteQueue } from './tree-write-queue.js';
 import { type Gathered, ValueBatch } from './value-batch.js';
@@ -33,6 +34,7 @@ export class SeparatingEngine implements Engine {
   private readonly parts: MoverParts;
   private readonly reads: ValueReads;
   private readonly reclaimer: Reclaimer;
+  private readonly threshold: Threshold;
 
   constructor(given: ValueFileParts) {
     const { tree, disk, directory, clock, logger, limits } = given;
@@ -47,6 +49,7 @@ export class SeparatingEngine implements Engine {
     this.reads = new ValueReads(given, table, files);
     const mover = new Mover(this.parts);
     this.reclaimer = new Reclaimer(this.parts, mover);
+    this.threshold = new Threshold(tree, limits, () => this.reclaimer.hasTooMuchGarbage);
     this.apart = {
       check: () => this.check(),
       probe: (keys, callback) => tree.getMany(keys, callback),
@@ -131,7 +134,7 @@ export class SeparatingEngine implements Engine {
   }
 
   batch(): EngineBatch {
-    return new ValueBatch(this.parts, this.parts.pool, this.submit);
+    return new ValueBatch(this.parts, this.parts.pool, this.threshold, this.submit);
   }
 
   private readonly submit = (gathered: Gathered, sync: boolean, callback: (error: Error | undefined) => void): void => {

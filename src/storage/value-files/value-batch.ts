@@ -5,6 +5,7 @@ import { type BlockPool, Chunk, type ChunkValue } from './chunk.js';
 import { looksLikeNoise } from './compression.js';
 import { sealOf } from './format.js';
 import type { ValueFileParts } from './options.js';
+import type { Threshold } from './threshold.js';
 
 /** Compression that saves less is not worth the time to decompress. */
 const maxCompressedShare = 7 / 8;
@@ -31,6 +32,7 @@ export class ValueBatch implements EngineBatch {
   constructor(
     private readonly parts: ValueFileParts,
     private readonly pool: BlockPool,
+    private readonly threshold: Threshold,
     private readonly submit: (gathered: Gathered, sync: boolean, callback: Callback) => void,
   ) {
     this.inTree = parts.tree.batch();
@@ -41,7 +43,7 @@ export class ValueBatch implements EngineBatch {
   }
 
   put(key: Buffer, value: Buffer): void {
-    const mayBeApart = this.noteChange(key) && value.length >= this.parts.limits.minValueBytes;
+    const mayBeApart = this.noteChange(key) && this.threshold.admits(key.length, value.length);
     if (!mayBeApart || !this.putApart(key, value)) this.inTree.put(key, value);
   }
 

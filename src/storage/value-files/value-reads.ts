@@ -21,6 +21,7 @@ const maxValueBytes = 256 * 1024 * 1024;
 
 const isDamage = (error: unknown): boolean => isMissing(error) || (error as NodeJS.ErrnoException).code === 'EIO';
 
+/** A value, or its approximate size if it is larger than the requested maximum, or undefined if it is missing or damaged. */
 type Read = Buffer | number | undefined;
 
 export class ValueReads {
@@ -37,42 +38,62 @@ export class ValueReads {
     return pointer !== undefined && this.parts.rules.isInRanges(key) ? pointer : undefined;
   }
 
-  /**
-   * Returns the value, or its approximate size if it is larger than `maxBytes`, or undefined if it is missing or
-   * damaged.
-   */
-  private async read({ file, offset, bytes, isCompressed, seal }: Pointer, maxBytes: number): Promise<Read> {
+  /** Returns a promise only if the value cannot be read at once. For a small value, that costs more than the read itself. */
+  private read(pointer: Pointer, maxBytes: number): Read | Promise<Read> {
+    const { file, offset, bytes, isCompressed } = pointer;
     if (bytes > maxValueBytes) return undefined;
     if (bytes > maxBytes) return bytes * (isCompressed ? assumedCompressionRatio : 1);
+    const stored = this.disk.readNow(file, offset, bytes);
+    return stored === undefined ? this.readLater(pointer, maxBytes) : this.decode(pointer, stored, maxBytes);
+  }
+
+  private async readLater(pointer: Pointer, maxBytes: number): Promise<Read> {
+    const { file, offset, bytes } = pointer;
     try {
-      const stored = await this.disk.read(file, offset, bytes);
-      if (stored.length < bytes) return undefined;
-      const wholeBytes = isCompressed ? Math.min(claimedBytes(stored), maxValueBytes) : bytes;
-      if (wholeBytes > maxBytes) return wholeBytes;
-      const value = isCompressed ? this.parts.compression.decompress(stored) : stored;
-      return value !== undefined && value.length >= 4 && sealOf(value) === seal ? value : undefined;
+      return this.decode(pointer, await this.disk.read(file, offset, bytes), maxBytes);
     } catch (cause) {
       if (isDamage(cause)) return undefined;
       throw new Error(`IO error: ${nameOfFile(file)}: ${messageOf(cause)}`, { cause });
     }
   }
 
-  /** Calls back once all reads have ended, even if one has failed. */
+  private decode({ bytes, isCompressed, seal }: Pointer, stored: Buffer, maxBytes: number): Read {
+    if (stored.length < bytes) return undefined;
+    const wholeBytes = isCompressed ? Math.min(claimedBytes(stored), maxValueBytes) : bytes;
+    if (wholeBytes > maxBytes) return wholeBytes;
+    const value = isCompressed ? this.parts.compression.decompress(stored) : stored;
+    return value !== undefined && value.length >= 4 && sealOf(value) === seal ? value : undefined;
+  }
+
+  /** Calls back once all reads have ended, even if one has failed. That may be before it returns. */
   private readAll(
     pointers: readonly (Pointer | undefined)[],
     maxBytes: number,
     callback: EngineCallback<Read[]>,
   ): void {
     let failure: Error | undefined;
-    const note = (error: Error): undefined => {
-      failure ??= error;
-    };
-    const reading = Promise.all(pointers.map((pointer) => pointer && this.read(pointer, maxBytes).catch(note))).then(
-      (values) => {
-        this.inFlight.delete(reading);
-        callback(failure, values);
-      },
-    );
+    const waiting: Promise<void>[] = [];
+    const values = pointers.map((pointer, at): Read => {
+      const read = pointer && this.read(pointer, maxBytes);
+      if (!(read instanceof Promise)) return read;
+      const keep = (value: Read): void => {
+        values[at] = value;
+      };
+      waiting.push(
+        read.then(keep, (error: Error) => {
+          failure ??= error;
+        }),
+      );
+      return undefined;
+    });
+    if (waiting.length === 0) {
+      callback(undefined, values);
+      return;
+    }
+    const reading = Promise.all(waiting).then(() => {
+      this.inFlight.delete(reading);
+      callback(failure, values);
+    });
     this.inFlight.add(reading);
   }
 

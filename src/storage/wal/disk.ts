@@ -13,6 +13,11 @@ export type DiskFile = {
    * Returns fewer than `length` bytes only at the end of the file. If `into` is given, the result may be a view of it.
    */
   read(position: number, length: number, into?: Buffer): Promise<Buffer>;
+  /**
+   * Like `read`, but synchronous. Returns undefined if the read might block the event loop or would be incomplete. The caller
+   * then uses `read`.
+   */
+  readNow?(position: number, length: number): Buffer | undefined;
   sizeBytes(): Promise<number>;
   /** Truncates the file durably. */
   truncate(sizeBytes: number): Promise<void>;

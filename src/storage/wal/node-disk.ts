@@ -1,5 +1,5 @@
 /** The disk port over real files. */
-import { constants, readSync, write, writeSync, writev, writevSync } from 'node:fs';
+import { constants, read, readSync, write, writeSync, writev, writevSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { syncDirectory, syncHandle } from '../../base/index.js';
@@ -76,24 +76,37 @@ class NodeDiskFile implements DiskFile {
 
   async read(position: number, length: number, into?: Buffer): Promise<Buffer> {
     const bytes = into ?? Buffer.allocUnsafe(length);
-    let filled = this.readHere(bytes, length, position);
+    let filled = this.mayReadHere(length) ? this.readHere(bytes, length, position) : 0;
     while (filled < length) {
-      const { bytesRead } = await this.handle.read(bytes, filled, length - filled, position + filled);
+      const bytesRead = await this.readInPool(bytes, filled, length - filled, position + filled);
       if (bytesRead === 0) break;
       filled += bytesRead;
     }
     return bytes.subarray(0, filled);
   }
 
-  /**
-   * Reads synchronously if `ReadPlacement` allows a read on the event loop's thread. Returns the number of bytes read.
-   */
+  /** `FileHandle.read` takes several promises more, which is much for a small read. */
+  private readInPool(into: Buffer, at: number, length: number, position: number): Promise<number> {
+    return new Promise((resolve, reject) =>
+      read(this.handle.fd, into, at, length, position, (error, bytes) => (error ? reject(error) : resolve(bytes))),
+    );
+  }
+
+  readNow(position: number, length: number): Buffer | undefined {
+    if (!this.mayReadHere(length)) return undefined;
+    const bytes = Buffer.allocUnsafe(length);
+    return this.readHere(bytes, length, position) === length ? bytes : undefined;
+  }
+
+  private mayReadHere(length: number): boolean {
+    return this.placements.reads?.isHere(length, performance.now()) === true;
+  }
+
+  /** Reads on the event loop's thread, and returns the number of bytes read. */
   private readHere(into: Buffer, length: number, position: number): number {
-    const { reads } = this.placements;
     const beganMs = performance.now();
-    if (reads?.isHere(length, beganMs) !== true) return 0;
     const bytes = readSync(this.handle.fd, into, 0, length, position);
-    reads.note(beganMs, performance.now());
+    this.placements.reads?.note(beganMs, performance.now());
     return bytes;
   }
 

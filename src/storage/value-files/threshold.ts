@@ -37,7 +37,11 @@ export class Threshold {
 
   private measure(): void {
     const { largeTreeBytes } = this.limits;
-    this.isTreeLarge = this.tree.tables().reduce((sum, { bytes }) => sum + bytes, 0) >= largeTreeBytes;
     this.bytesUntilMeasured = largeTreeBytes * remeasuredShare;
+    try {
+      this.isTreeLarge = this.tree.tables().reduce((sum, { bytes }) => sum + bytes, 0) >= largeTreeBytes;
+    } catch {
+      // The tree has been closed. The batch reports that when it is written.
+    }
   }
 }

@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from '#ava';
-import type { Engine, EngineTable } from '../../../../src/storage/engine/index.js';
+import { type Engine, type EngineTable, openEngine } from '../../../../src/storage/engine/index.js';
 import {
   defaultValueLimits,
   type SeparatingEngine,
@@ -223,3 +223,13 @@ test('the size of a range does not include the directory entries of other keys',
     t.true(bytesOf('db', 'dc') > 0.9 * bytes);
   });
 });
+
+test('a batch that outlives its engine takes a small value, and fails when it is written', (t) =>
+  inDirectory('values', async (directory) => {
+    const engine = valueEngine(directory, { tree: openEngine('rocksdb', directory) });
+    await engine.open();
+    const batch = engine.batch();
+    await engine.close();
+    batch.put(Buffer.from('d'), Buffer.from(noise(''), 'latin1'));
+    t.true((await new Promise((resolve) => batch.write(true, resolve))) instanceof Error);
+  }));

@@ -38,8 +38,6 @@ import type { RingRange, ScanItem, ScanOptions } from './types.js';
 
 const pageItems = 5000;
 const pageBytes = 256 * 1024;
-/** A node is idle between two pages of a scan, so a bulk scan asks for fewer and larger ones. */
-const bulkPageBytes = 768 * 1024;
 /** The share of the timeout in which a refused snapshot is retried. The rest is for the last attempt and the first page. */
 const retryShare = 0.8;
 
@@ -197,7 +195,7 @@ export class BucketScans {
         withMemberExpiries: isMerging && options.withExpiry === true,
         withSizes: options[withSizes] === true,
         pageItems: Math.min(limit, pageItems),
-        pageBytes: options[inBulk] === true ? bulkPageBytes : pageBytes,
+        pageBytes,
         isBulk: options[inBulk] === true && supports(levelOf(routes.map), 'bulkScans'),
         progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, leftMs: options[timeLeft] }),
         inbox,

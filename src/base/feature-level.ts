@@ -109,6 +109,8 @@ export const featureLevels = {
   checkedIndexes: 15,
   /** The ordered index has the size of each value, and the revision and expiry time of a large one. */
   valueHeads: 15,
+  /** An empty replica writes a snapshot into its engine while it arrives, under an intent record of its own kind. */
+  snapshotPreloads: 15,
   /**
    * The header of a leaderless object records until when its key is visible. For a read that returns no value, other
    * nodes send large objects without their values.

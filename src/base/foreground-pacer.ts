@@ -4,7 +4,7 @@
  *
  * Invariants:
  * 1. The event loop gets a turn after every slice, so a foreground operation waits for one slice at most.
- * 2. Every foreground operation buys a pause, but the work always keeps a tenth of the time.
+ * 2. Every foreground operation buys a pause, but the work always keeps its minimum share of the time.
  */
 import { type Clock, pause } from './clock.js';
 
@@ -12,8 +12,6 @@ import { type Clock, pause } from './clock.js';
 const sliceMs = 1;
 /** About as long as a write takes, so that an operation that meets the work finishes without meeting it again. */
 const pauseMsPerOperation = 4;
-/** The longest pause as a multiple of the time worked. */
-const maxPauseFactor = 9;
 /** A long slice has probably waited for the disk or the network, and has not used the processor. */
 const maxPauseMs = 60;
 
@@ -26,26 +24,39 @@ export type Pacer = { rest(): Promise<void> };
 /** Paces one job, which starts at construction. Call `rest` after every few hundred microseconds of work. */
 export class ForegroundPacer implements Pacer {
   private resumedMs: number;
+  /** The part of the time since `resumedMs` in which the job did not work. */
+  private waitedMs = 0;
   private lastDemand: number;
 
+  /** `minShare` is the share of the time that the job keeps under full load. */
   constructor(
     private readonly clock: Clock,
     private readonly demand: Demand,
+    private readonly minShare = 0.1,
   ) {
     this.lastDemand = demand();
     this.resumedMs = clock.nowMs();
   }
 
+  /**
+   * Counts a wait for another paced job as a pause. If it counted as work, the two ends of a transfer would lengthen
+   * each other's pauses.
+   */
+  noteWait(waitedMs: number): void {
+    this.waitedMs += waitedMs;
+  }
+
   async rest(): Promise<void> {
-    const { clock } = this;
-    const workedMs = clock.nowMs() - this.resumedMs;
+    const workedMs = this.clock.nowMs() - this.resumedMs - this.waitedMs;
     if (workedMs < sliceMs) return;
     // Operations that arrive during a pause count towards the next one, so the pauses grow under a steady load.
     const demand = this.demand();
     const neededMs = (demand - this.lastDemand) * pauseMsPerOperation;
     this.lastDemand = demand;
-    if (neededMs > 0) await pause(clock, Math.min(neededMs, maxPauseFactor * workedMs, maxPauseMs));
-    else await new Promise<void>((resolve) => clock.defer(resolve));
-    this.resumedMs = clock.nowMs();
+    const pauseMs = Math.min(neededMs, workedMs / this.minShare - workedMs, maxPauseMs) - this.waitedMs;
+    if (pauseMs > 0) await pause(this.clock, pauseMs);
+    else await new Promise<void>((resolve) => this.clock.defer(resolve));
+    this.resumedMs = this.clock.nowMs();
+    this.waitedMs = 0;
   }
 }

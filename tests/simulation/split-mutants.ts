@@ -26,8 +26,8 @@ function revisionFromZero(): void {
 
 /** Installing a snapshot clears the shard's whole range from before the split. */
 function snapshotClearsTheOtherHalf(): void {
-  const { install } = StateReplacer.prototype;
-  StateReplacer.prototype.install = function (this: StateReplacer, shard, ...rest) {
+  const install = StateReplacer.prototype['installStaged'];
+  StateReplacer.prototype['installStaged'] = function (this: StateReplacer, shard, ...rest) {
     const { keptArc } = shard;
     if (keptArc !== undefined) shard.keptArc = { ...keptArc, end: Math.min(2 ** 32, 2 * keptArc.end - keptArc.start) };
     const installing = install.call(this, shard, ...rest);

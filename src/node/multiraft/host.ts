@@ -267,6 +267,8 @@ export class Host {
     };
     const status = nodeStatus({ ...facts, indexes: this.parts.store.indexes.progress, buckets: bounds.uses }, only);
     for (const source of this.statusSources) Object.assign(status, source.status);
+    const { sentNow } = this.components.snapshots;
+    if (sentNow.length > 0) Object.assign(status, { sendingSnapshots: sentNow });
     const mirrors = this.mirrors?.status ?? [];
     return mirrors.length === 0 ? status : { ...status, mirrors };
   }

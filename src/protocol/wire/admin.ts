@@ -134,6 +134,8 @@ export type NodeStatus = {
     /** Whether all shards on this node refuse writes that would duplicate the indexed value of another key. */
     readonly isUnique?: boolean;
   }[];
+  /** The snapshots that this node is sending. Absent if there are none, and from older nodes. */
+  readonly sendingSnapshots?: readonly SentSnapshot[];
   /** The mirrors whose sources this node follows. Absent if there are none, and from older nodes. */
   readonly mirrors?: readonly FollowedMirror[];
   /** Absent if the node uses no certificate or login that expires, and from older nodes. */
@@ -291,3 +293,12 @@ export type AdminAnswer =
   | BackupAnswer
   | RecoveryAnswer
   | { readonly error: ErrorBody };
+
+/** The progress of a snapshot that is being sent. */
+export type SentSnapshot = {
+  readonly shardId: ShardId;
+  readonly to: NodeId;
+  readonly bytes: number;
+  /** The approximate share of the snapshot that `bytes` are, from 0 to 1. Absent while it is unknown. */
+  readonly part?: number;
+};

@@ -45,7 +45,7 @@ import { type ArcOf, type ShardPosition, ShardState } from './shards/shard-state
 import type { TransactionTable } from './shards/transaction-table.js';
 import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
 import { type SnapshotSource, snapshotOf } from './snapshots/snapshot-source.js';
-import { StateReplacer } from './snapshots/state-replacer.js';
+import { type ReceivedSnapshot, StateReplacer } from './snapshots/state-replacer.js';
 import { Splitter, type SplitterParts } from './splits/splitter.js';
 import type { StateMachineOptions, StoreStatistics } from './state-machine-options.js';
 import { TransactionParticipant } from './transactions/transactions.js';
@@ -152,7 +152,8 @@ export class StateMachine {
     this.oldValues = new OldValues(shards, reader, pipeline);
     this.entries = new EntryQueue(engine, reader, applier, damage, this.splitter, this.oldValues);
     const { knownIndexes: known } = this;
-    this.replacer = new StateReplacer({ engine, clock, files, reader, buckets, indexes: known });
+    const replacing = { engine, clock, files, reader, pipeline, buckets, shards, onFailure };
+    this.replacer = new StateReplacer({ ...replacing, indexes: known, demand: this.demand });
     this.indexes = new IndexKeeper({ engine, clock, pipeline, damage, shards, known, sync, onFailure });
     this.tallies = new TallyKeeper({ engine, clock, pipeline, shards, orderMemoryBytes });
     const { deletions } = engine;
@@ -284,6 +285,7 @@ export class StateMachine {
    */
   apply(shardId: ShardId, entries: readonly Entry[], done: (applied: readonly AppliedEntry[]) => void): void {
     this.entryCount += entries.length;
+    this.replacer.abortPreload(shardId);
     this.entries.apply(this.shard(shardId), entries, done);
   }
 
@@ -408,21 +410,12 @@ export class StateMachine {
   }
 
   /**
-   * Replaces a shard's state with a staged snapshot, which must match `expected`. It is crash-safe: the next
+   * Replaces a shard's state with a received snapshot, which must match `expected`. It is crash-safe: the next
    * `openShard` finishes an interrupted installation. The shard must not apply anything meanwhile. If the staged file
    * is damaged, it rejects with CORRUPT and leaves the state untouched.
    */
-  async installSnapshot(shardId: ShardId, path: string, expected: SnapshotMetadata): Promise<void> {
-    const shard = this.shard(shardId);
-    shard.isLeaving = true;
-    this.pipeline.keepStrays();
-    try {
-      await shard.untilApplied(this.options.clock);
-      await this.written(shard);
-      await this.replacer.install(shard, path, expected);
-    } finally {
-      shard.isLeaving = false;
-    }
+  async installSnapshot(shardId: ShardId, snapshot: ReceivedSnapshot, expected: SnapshotMetadata): Promise<void> {
+    await this.replacer.install(this.shard(shardId), snapshot, expected);
     this.damage.forget(shardId);
     const fresh = this.putNewShard(shardId);
     fresh.isLeaving = true;
@@ -439,11 +432,7 @@ export class StateMachine {
   /** Removes everything of a shard, durably, and opens it as a new one. Nothing may apply to it any more. Safe to repeat after a crash. */
   async clearShard(shardId: ShardId): Promise<void> {
     const old = this.shards.get(shardId);
-    if (old !== undefined) {
-      old.isLeaving = true;
-      await old.untilApplied(this.options.clock);
-      await this.written(old);
-    }
+    if (old !== undefined) await this.replacer.quiesce(old);
     // Clears only the shard's current hash range. After a split, the other half may already be starting in the rest of
     // the former range.
     await this.replacer.clear({ shardId, arc: old?.keptArc ?? this.arcOf(shardId) });
@@ -457,10 +446,7 @@ export class StateMachine {
     return (await readAllSoundly(this.engine, [systemKey(shardId, SystemKind.Position)]))[0] !== undefined;
   }
 
-  /** Whether a removal of the shard or a snapshot installation has started and not finished. */
-  async isInterrupted(shardId: ShardId): Promise<boolean> {
-    return (await readAllSoundly(this.engine, [systemKey(shardId, SystemKind.Installing)]))[0] !== undefined;
-  }
+  readonly isInterrupted: StateReplacer['isInterrupted'] = (shardId) => this.replacer.isInterrupted(shardId);
 
   /** Removes what is left of a shard whose replica is gone; it is not open afterwards. Safe to repeat. */
   async removeShard(shardId: ShardId): Promise<void> {
@@ -473,6 +459,7 @@ export class StateMachine {
   /** Stops background work, and makes everything applied durable. The engine stays open. */
   async close(): Promise<void> {
     this.oldValues.isStopped = true;
+    await this.replacer.stop();
     await this.splitter.stop();
     await this.removals.stop();
     await this.hints.stop();

@@ -40,3 +40,18 @@ test('a slice that waited for the disk is not followed by a long pause', async (
   await clock.until(pacer.rest());
   t.is(clock.nowMs() - fromMs, 60);
 });
+
+test('a wait for the other end of a transfer counts as a pause, not as work', async (t) => {
+  const clock = new VirtualClock();
+  let demand = 0;
+  const pacer = new ForegroundPacer(clock, () => demand, 0.2);
+  const restMsAfter = async (waitedMs: number): Promise<number> => {
+    clock.skip(2 + waitedMs);
+    pacer.noteWait(waitedMs);
+    demand += 1000;
+    const fromMs = clock.nowMs();
+    await clock.until(pacer.rest());
+    return clock.nowMs() - fromMs;
+  };
+  t.deepEqual([await restMsAfter(0), await restMsAfter(5), await restMsAfter(50)], [8, 3, 0]);
+});

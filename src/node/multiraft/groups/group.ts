@@ -38,6 +38,8 @@ export class Group {
   /** No Raft timer expires before this time. It is updated after every turn, message and tick. */
   dueMs = Number.NEGATIVE_INFINITY;
   installing = false;
+  /** The last snapshot that was written into the engine while it arrived. */
+  preload: { readonly isActive: boolean } | undefined;
   /** The number of snapshot installations started. */
   installations = 0;
   isRemoved = false;
@@ -136,7 +138,8 @@ export class Group {
    * and another replica can serve reads.
    */
   get isReadable(): boolean {
-    return !this.isRemoved && !this.installing && !this.raft.isRestoring && !this.isStoodInFor;
+    const isBeingReplaced = this.installing || this.raft.isRestoring || this.preload?.isActive === true;
+    return !this.isRemoved && !isBeingReplaced && !this.isStoodInFor;
   }
 
   /** Whether this replica is damaged and other replicas serve reads, lead and send snapshots in its place. */

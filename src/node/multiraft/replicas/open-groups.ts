@@ -109,7 +109,7 @@ export async function openGroups(
 
 /**
  * Split-off halves that have a state are opened before their parent shards, and those without one after them
- * (`claims.ts`).
+ * (`claims.ts`). The keys of an interrupted preload count as a state, so that no parent claims them.
  */
 async function inOrderOfOpening({ maps, store }: OpenGroupsParts): Promise<readonly MapShard[]> {
   const first: MapShard[] = [];
@@ -118,8 +118,10 @@ async function inOrderOfOpening({ maps, store }: OpenGroupsParts): Promise<reado
     if (isUnreadable(error)) return true;
     throw error;
   };
+  const hasKeys = async (id: ShardId): Promise<boolean> =>
+    (await store.hasStateOf(id)) || store.replacer.isPreloaded(id);
   for (const shard of allShards(maps.current)) {
-    const isFirst = shard.split !== undefined && (await store.hasStateOf(shard.id).catch(orDamaged));
+    const isFirst = shard.split !== undefined && (await hasKeys(shard.id).catch(orDamaged));
     (isFirst ? first : others).push(shard);
   }
   return [...first.reverse(), ...others];

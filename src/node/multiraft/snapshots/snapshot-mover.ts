@@ -3,8 +3,8 @@
  * in chunks, a few at a time.
  *
  * The sender offers a snapshot (`begin`), streams chunks with at most `windowChunks` unacknowledged, and sends `end`.
- * The receiver writes them to a staging file and acknowledges each step. Its Raft core sees the SnapshotRequest only
- * when the whole snapshot is staged and verified. The live state is untouched until then.
+ * The receiver acknowledges each step. Its Raft core sees the SnapshotRequest only when the whole snapshot has arrived
+ * and is verified. The live state is untouched until then. Both ends pause as much as their own clients need.
  *
  * Invariants:
  * 1. Chunks are staged in order. A duplicate is acknowledged again but written once.
@@ -15,17 +15,25 @@
  */
 import {
   type Clock,
+  type Demand,
+  ForegroundPacer,
   isRingraftError,
   type Logger,
   messageOf,
   type Random,
   RingraftError,
+  supports,
   TokenBucket,
 } from '../../../base/index.js';
 import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
-import { type ClusterMap, snapshotSubject } from '../../../protocol/wire/index.js';
+import { type ClusterMap, type SentSnapshot, snapshotSubject } from '../../../protocol/wire/index.js';
 import type { Ready, SnapshotMetadata, SnapshotRequest } from '../../../raft/index.js';
-import type { SnapshotFiles, StateMachine } from '../../../storage/state-machine/index.js';
+import {
+  minSnapshotShare,
+  type SnapshotFiles,
+  type SnapshotPreload,
+  type StateMachine,
+} from '../../../storage/state-machine/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -42,6 +50,9 @@ export type SnapshotMoverParts = {
   readonly random: Random;
   readonly logger: Logger;
   readonly store: StateMachine;
+  /** The store of the leaderless buckets. */
+  readonly objects?: StateMachine;
+  readonly directoryLevel: { readonly current: number };
   readonly files: SnapshotFiles;
   readonly diskSpace?: DiskSpaceMonitor;
   readonly options: HostOptions;
@@ -54,6 +65,8 @@ export class SnapshotMover {
   private readonly receiver: SnapshotReceiver;
   private readonly subscriptions: BusSubscription[] = [];
   private readonly bandwidth: TokenBucket;
+  private readonly demand: Demand = () => this.parts.store.demand() + (this.parts.objects?.demand() ?? 0);
+  private readonly progress = new Set<() => SentSnapshot>();
   private sending = 0;
   private stopped = false;
   private sent = 0;
@@ -68,6 +81,8 @@ export class SnapshotMover {
       files: parts.files,
       ...(parts.diskSpace === undefined ? {} : { diskSpace: parts.diskSpace }),
       groups: parts.groups,
+      demand: this.demand,
+      preload: (group) => this.preload(group),
       makeSpace: (group, arcEnd) => this.makeSpace(group, arcEnd),
       onStaged: (group, request) => {
         if (group.isRemoved) return;
@@ -75,6 +90,18 @@ export class SnapshotMover {
         parts.groups.mark(group);
       },
     });
+  }
+
+  /** A replica with log entries is left alone, because it is about to apply them. */
+  private preload(group: Group): SnapshotPreload | undefined {
+    const { store, directoryLevel } = this.parts;
+    if (group.isRemoved || group.raft.lastIndex > 0) return undefined;
+    if (!supports(directoryLevel.current, 'snapshotPreloads')) return undefined;
+    const preload = store.replacer.preload(group.shardId);
+    if (preload === undefined) return undefined;
+    group.preload = preload;
+    group.installations++;
+    return preload;
   }
 
   /**
@@ -131,6 +158,11 @@ export class SnapshotMover {
     };
   }
 
+  /** The snapshots that this node is sending. */
+  get sentNow(): readonly SentSnapshot[] {
+    return Array.from(this.progress, (progress) => progress());
+  }
+
   /** Sends the snapshot that the Raft core requested for a follower, and passes the outcome to `reportSnapshot`. */
   send(group: Group, request: SnapshotRequest): void {
     const node = group.nodes.get(request.to);
@@ -182,11 +214,17 @@ export class SnapshotMover {
       clock,
       subject: snapshotSubject(options.cluster, node, id),
       isWanted: () => !this.stopped && group.raft.isLeader && group.raft.currentTerm === request.term,
+      pacer: new ForegroundPacer(clock, this.demand, minSnapshotShare),
       bandwidth: this.bandwidth,
       onBytes: (bytes) => {
         this.bytesSent += bytes;
       },
     });
+    const progress = (): SentSnapshot => {
+      const { part } = source;
+      return { shardId: group.shardId, to: node, bytes: transfer.bytes, ...(part === undefined ? {} : { part }) };
+    };
+    this.progress.add(progress);
     try {
       const { appliedIndex, appliedTerm, configuration, keptArc } = source.position;
       const snapshot: SnapshotMetadata = { index: appliedIndex, term: appliedTerm, configuration };
@@ -196,6 +234,7 @@ export class SnapshotMover {
         source.nextChunk(maxBytes),
       );
     } finally {
+      this.progress.delete(progress);
       transfer.close();
       await source.close();
     }
@@ -210,10 +249,11 @@ export class SnapshotMover {
       groups.fail(new RingraftError('CORRUPT', `shard ${group.shardId}: a snapshot was accepted that is not staged`));
       return;
     }
-    store.installSnapshot(group.shardId, staged.path, snapshot).then(
+    store.installSnapshot(group.shardId, staged, snapshot).then(
       () => {
         this.installed++;
-        logger.info({ shardId: group.shardId, index: snapshot.index }, 'installed a snapshot');
+        const wasPreloaded = typeof staged !== 'string';
+        logger.info({ shardId: group.shardId, index: snapshot.index, wasPreloaded }, 'installed a snapshot');
         done();
       },
       (error: unknown) => groups.fail(error),

@@ -1,25 +1,35 @@
 /**
- * Receives snapshots: it stages the chunks in order and passes the complete snapshot to the Raft core.
+ * Receives snapshots: it passes the chunks in order to a sink, and the complete snapshot to the Raft core. An empty
+ * replica preloads the snapshot into its engine. Any other replica stages it in a file.
  *
  * Invariants:
  * 1. There is one transfer per shard. A newer offer replaces an older one.
- * 2. Staging does not touch the live state.
- * 3. The writes of a transfer are sequential, and a chunk is acknowledged after it is written.
+ * 2. A replica's state is not touched until the core has accepted the snapshot. An empty replica has none.
+ * 3. The steps of all transfers are sequential, and a chunk is acknowledged after its sink has taken it.
  * 4. A snapshot reaches the core only if its checksum shows it complete and it matches the offer. Any other is refused
  *    and sent again.
  */
-import { type Clock, type Logger, messageOf, type ShardId } from '../../../base/index.js';
+import {
+  type Clock,
+  type Demand,
+  ForegroundPacer,
+  type Logger,
+  messageOf,
+  RingraftError,
+  type ShardId,
+} from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import type { SnapshotRequest } from '../../../raft/index.js';
 import {
-  SnapshotCheck,
+  minSnapshotShare,
+  type ReceivedSnapshot,
   type SnapshotFiles,
-  type StagedSnapshot,
-  type StagingFile,
+  type SnapshotPreload,
 } from '../../../storage/state-machine/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
+import { fileSink, preloadSink, type SnapshotSink } from './snapshot-sinks.js';
 import { type SnapshotAnswer, type SnapshotBegin, stepOf } from './snapshot-transfer.js';
 
 type Incoming = {
@@ -27,10 +37,11 @@ type Incoming = {
   readonly group: Group;
   readonly request: SnapshotRequest;
   readonly arcEnd: number | undefined;
-  readonly file: StagingFile;
-  readonly check: SnapshotCheck;
-  /** The sequence number of the last staged step. `begin` is 0. */
+  readonly sink: SnapshotSink;
+  /** The sequence number of the last step that the sink has taken. `begin` is 0. */
   staged: number;
+  /** The sequence number of the last step that has arrived in order. */
+  arrived: number;
 };
 
 export type SnapshotReceiverParts = {
@@ -39,31 +50,41 @@ export type SnapshotReceiverParts = {
   readonly files: SnapshotFiles;
   readonly diskSpace?: Pick<DiskSpaceMonitor, 'isFull'>;
   readonly groups: RaftGroups;
+  readonly demand: Demand;
+  /** Starts a preload, or returns undefined if the replica's snapshot must be staged. */
+  readonly preload: (group: Group) => SnapshotPreload | undefined;
   /** Resolves once a snapshot whose range ends at `arcEnd` may be installed. Rejects if it may not. */
   readonly makeSpace: (group: Group, arcEnd: number | undefined) => Promise<void>;
   /** Called when a complete, verified snapshot is staged. The Raft core decides whether to install it. */
   readonly onStaged: (group: Group, request: SnapshotRequest) => void;
 };
 
+const noRoom = 'the disk has no room for a snapshot';
+
 type Answer = (answer: SnapshotAnswer) => void;
 
 export class SnapshotReceiver {
   private readonly incoming = new Map<ShardId, Incoming>();
-  private readonly staged = new Map<ShardId, StagedSnapshot>();
+  private readonly staged = new Map<ShardId, ReceivedSnapshot>();
   /** Serializes the steps of all transfers. */
   private work: Promise<void> = Promise.resolve();
+  private readonly pacer: ForegroundPacer;
+  private idleSinceMs: number;
   private stopped = false;
   /** The total bytes staged, including abandoned transfers. */
   bytes = 0;
 
-  constructor(private readonly parts: SnapshotReceiverParts) {}
+  constructor(private readonly parts: SnapshotReceiverParts) {
+    this.pacer = new ForegroundPacer(parts.clock, parts.demand, minSnapshotShare);
+    this.idleSinceMs = parts.clock.nowMs();
+  }
 
   stop(): void {
     this.stopped = true;
   }
 
   /** Returns the shard's staged snapshot, which the caller then owns. */
-  take(shardId: ShardId): StagedSnapshot | undefined {
+  take(shardId: ShardId): ReceivedSnapshot | undefined {
     const staged = this.staged.get(shardId);
     this.staged.delete(shardId);
     return staged;
@@ -77,10 +98,18 @@ export class SnapshotReceiver {
       return;
     }
     const { kind, sequence } = step;
+    const incoming = this.incomingOn(subject);
+    if (incoming !== undefined && sequence === incoming.arrived + 1) incoming.arrived = sequence;
+    else if (incoming !== undefined && sequence > incoming.staged && sequence <= incoming.arrived) {
+      // The step still waits for its turn, as when the engine stalls writes. The sender must not give up.
+      answer({ ack: incoming.staged, isBusy: true });
+      return;
+    }
     // The payload is valid during this call only.
     const body = Buffer.from(step.body);
     this.work = this.work.then(async () => {
       if (this.stopped) return;
+      this.pacer.noteWait(this.parts.clock.nowMs() - this.idleSinceMs);
       try {
         if (kind === 'begin') await this.begin(subject, JSON.parse(body.toString()) as SnapshotBegin, answer);
         else await this.continue(subject, kind, sequence, body, answer);
@@ -88,7 +117,12 @@ export class SnapshotReceiver {
         this.parts.logger.warn({ subject, error: messageOf(error) }, 'a snapshot could not be staged');
         answer({ error: messageOf(error) });
       }
+      this.idleSinceMs = this.parts.clock.nowMs();
     });
+  }
+
+  private incomingOn(subject: string): Incoming | undefined {
+    return [...this.incoming.values()].find((transfer) => transfer.subject === subject);
   }
 
   private async begin(subject: string, { shardId, request, arcEnd }: SnapshotBegin, answer: Answer): Promise<void> {
@@ -98,10 +132,10 @@ export class SnapshotReceiver {
       return;
     }
     if (this.parts.diskSpace?.isFull === true) {
-      answer({ error: 'the disk has no room for a snapshot' });
+      answer({ error: noRoom });
       return;
     }
-    if (group.installing) {
+    if (group.installing || group.raft.isRestoring) {
       answer({ error: 'a snapshot is being installed' });
       return;
     }
@@ -111,16 +145,18 @@ export class SnapshotReceiver {
       return;
     }
     await this.parts.makeSpace(group, arcEnd);
-    if (current !== undefined) await current.file.abandon();
+    this.incoming.delete(shardId);
+    await current?.sink.abandon();
     const earlier = this.take(shardId);
-    if (earlier !== undefined) await this.parts.files.remove(earlier.path);
-    const file = await this.parts.files.create(shardId);
-    this.incoming.set(shardId, { subject, group, request, arcEnd, file, check: new SnapshotCheck(), staged: 0 });
+    if (typeof earlier === 'string') await this.parts.files.remove(earlier);
+    const preload = this.parts.preload(group);
+    const sink = preload === undefined ? await fileSink(this.parts.files, shardId) : preloadSink(preload);
+    this.incoming.set(shardId, { subject, group, request, arcEnd, sink, staged: 0, arrived: 0 });
     answer({ ack: 0 });
   }
 
   private async continue(subject: string, kind: string, sequence: number, body: Buffer, answer: Answer): Promise<void> {
-    const incoming = [...this.incoming.values()].find((transfer) => transfer.subject === subject);
+    const incoming = this.incomingOn(subject);
     if (incoming === undefined) {
       answer({ error: 'this transfer is not known here' });
       return;
@@ -130,34 +166,37 @@ export class SnapshotReceiver {
       answer({ ack: incoming.staged });
       return;
     }
-    if (kind === 'chunk') {
-      await this.orGiveUp(incoming, () => incoming.check.add(body));
-      // A failed append may have written part of the chunk, so the transfer cannot continue.
-      await this.orGiveUp(incoming, () => incoming.file.append(body));
-      this.bytes += body.length;
-      incoming.staged = sequence;
-    } else if (kind === 'end') {
-      const { group, request } = incoming;
-      await this.orGiveUp(incoming, () => incoming.check.end(group.shardId, request.snapshot));
-      // The range is checked again, because other local replicas may have been created or removed meanwhile.
-      await this.orGiveUp(incoming, () => this.parts.makeSpace(group, incoming.arcEnd));
-      await this.orGiveUp(incoming, async () => {
-        this.staged.set(group.shardId, await incoming.file.finish());
-      });
-      this.incoming.delete(group.shardId);
-      incoming.staged = sequence;
-      this.parts.onStaged(group, request);
-    }
-    answer({ ack: incoming.staged });
-  }
-
-  private async orGiveUp(incoming: Incoming, step: () => void | Promise<void>): Promise<void> {
     try {
-      await step();
+      if (kind === 'chunk') await this.add(incoming, body);
+      else if (kind === 'end') await this.end(incoming);
     } catch (error) {
+      // The sink may have taken a part of the step, so the transfer cannot continue.
       this.incoming.delete(incoming.group.shardId);
-      await incoming.file.abandon();
+      await incoming.sink.abandon();
       throw error;
     }
+    incoming.staged = sequence;
+    answer({ ack: sequence });
+  }
+
+  private async add({ sink }: Incoming, chunk: Buffer): Promise<void> {
+    if (this.parts.diskSpace?.isFull === true) throw new RingraftError('DISK_FULL', noRoom);
+    await sink.add(chunk, this.pacer);
+    this.bytes += chunk.length;
+  }
+
+  private async end({ group, request, arcEnd, sink }: Incoming): Promise<void> {
+    sink.verify(request.snapshot);
+    // The range is checked again, because other local replicas may have been created or removed meanwhile.
+    await this.parts.makeSpace(group, arcEnd);
+    const received = await sink.finish();
+    // A preload may have been aborted during those waits. Nothing aborts it once the core has accepted the snapshot.
+    sink.verify(request.snapshot);
+    this.incoming.delete(group.shardId);
+    this.staged.set(group.shardId, received);
+    this.parts.onStaged(group, request);
+    if (typeof received === 'string' || (group.raft.isRestoring && !group.isRemoved)) return;
+    this.staged.delete(group.shardId);
+    received.abort();
   }
 }

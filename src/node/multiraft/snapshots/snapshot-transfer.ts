@@ -8,13 +8,14 @@
  * the last chunk's number plus one.
  *
  * Responses have kind `answer` and number 0. They go to the reply subject as JSON: `{"ack": seq}` (everything up to it
- * is staged) or `{"error": "..."}`.
+ * is staged) or `{"error": "..."}`. An acknowledgement with `"isBusy": true` answers a repeated step that the receiver
+ * has and is still working on. Older senders take it for a plain acknowledgement.
  */
 import { crc32 } from 'node:zlib';
 import {
-  BackgroundWork,
   type Clock,
   emptyBytes,
+  type ForegroundPacer,
   RingraftError,
   type ShardId,
   type Timer,
@@ -29,7 +30,7 @@ export type SnapshotBegin = {
   /** The exclusive end of the snapshot's ring range. Absent if the shard was never split. */
   readonly arcEnd?: number;
 };
-export type SnapshotAnswer = { readonly ack: number } | { readonly error: string };
+export type SnapshotAnswer = { readonly ack: number; readonly isBusy?: true } | { readonly error: string };
 const snapshotKindHeader = 'Snap-Kind';
 const snapshotSequenceHeader = 'Snap-Seq';
 const snapshotChecksumHeader = 'Snap-Crc';
@@ -56,6 +57,8 @@ const chunkBytes = 64 * 1024;
 const windowChunks = 8;
 const retryMs = 1000;
 const maxTries = 8;
+/** The limit while the receiver says that it is busy. */
+const maxBusyTries = 120;
 
 export class SnapshotTransfer {
   private readonly inbox: string;
@@ -64,7 +67,11 @@ export class SnapshotTransfer {
   private failure: RingraftError | undefined;
   private wake: () => void = () => {};
   private timer: Timer | undefined;
+  /** The retransmissions since the last progress, and since the receiver last said that it is busy. */
   private tries = 0;
+  private silentTries = 0;
+  /** The bytes of the snapshot that were read so far. */
+  bytes = 0;
 
   constructor(
     private readonly parts: {
@@ -73,6 +80,7 @@ export class SnapshotTransfer {
       readonly subject: string;
       /** Checked before each step. Returns false once the transfer is no longer needed. */
       readonly isWanted: () => boolean;
+      readonly pacer: ForegroundPacer;
       /** The rate limiter that each chunk waits for. */
       readonly bandwidth: TokenBucket;
       /** Called with the size of every message sent, including retransmissions. */
@@ -91,28 +99,29 @@ export class SnapshotTransfer {
   /** Sends the snapshot. Resolves with its size once the receiver has staged and verified all of it. */
   async run(begin: SnapshotBegin, nextChunk: (maxBytes: number) => Promise<Buffer | undefined>): Promise<number> {
     let sequence = 0;
-    let bytes = 0;
-    const work = new BackgroundWork(this.parts.clock);
+    const { clock, pacer, bandwidth } = this.parts;
     this.post('begin', sequence, Buffer.from(JSON.stringify(begin)));
     await this.untilUnanswered(0);
     for (;;) {
       const maxBytes = Math.min(chunkBytes, Math.floor(this.parts.bus.maxPayloadBytes / 2));
       const whole = await nextChunk(maxBytes);
       if (whole === undefined) break;
-      bytes += whole.length;
+      this.bytes += whole.length;
       // A single record may exceed a chunk. The stored responses to a shard's clients can take many megabytes.
       for (let from = 0; from < whole.length; from += maxBytes) {
         const chunk = whole.subarray(from, from + maxBytes);
-        await work.rest();
-        await this.parts.bandwidth.take(chunk.length);
-        this.post('chunk', ++sequence, chunk);
+        await pacer.rest();
+        const waitsFromMs = clock.nowMs();
+        await bandwidth.take(chunk.length);
         await this.untilUnanswered(windowChunks - 1);
+        pacer.noteWait(clock.nowMs() - waitsFromMs);
+        this.post('chunk', ++sequence, chunk);
       }
     }
     await this.untilUnanswered(0);
     this.post('end', ++sequence, emptyBytes);
     await this.untilUnanswered(0);
-    return bytes;
+    return this.bytes;
   }
 
   private post(kind: string, sequence: number, body: Buffer): void {
@@ -133,7 +142,7 @@ export class SnapshotTransfer {
     this.timer?.cancel();
     if (this.unanswered.length === 0) return;
     this.timer = this.parts.clock.after(retryMs, () => {
-      if (++this.tries >= maxTries) {
+      if (++this.silentTries >= maxTries || ++this.tries >= maxBusyTries) {
         this.fail(new RingraftError('TIMEOUT', 'the receiver of a snapshot does not answer'));
         return;
       }
@@ -157,10 +166,12 @@ export class SnapshotTransfer {
       this.fail(new RingraftError('CONFLICT', answer.error));
       return;
     }
+    if (answer.isBusy === true) this.silentTries = 0;
     const before = this.unanswered.length;
     this.unanswered = this.unanswered.filter(({ sequence }) => sequence > answer.ack);
     if (this.unanswered.length === before) return;
     this.tries = 0;
+    this.silentTries = 0;
     this.arm();
     this.wake();
   }

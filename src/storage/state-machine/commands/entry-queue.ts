@@ -127,7 +127,7 @@ export class EntryQueue {
       return;
     }
     for (const entry of [...prepared].reverse()) shard.queue.unshift(() => this.applyNow(shard, [entry], done));
-    resume(shard);
+    shard.resumeApplying();
   }
 
   private applyAlone(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
@@ -169,10 +169,5 @@ export class EntryQueue {
 /** Reports the applied entries, and continues with those queued behind them. */
 function goOn(shard: ShardState, applied: readonly AppliedEntry[], done: Done): void {
   done(applied);
-  resume(shard);
-}
-
-function resume(shard: ShardState): void {
-  shard.isApplying = false;
-  while (!shard.isApplying && shard.queue.length > 0) shard.queue.shift()?.();
+  shard.resumeApplying();
 }

@@ -2,7 +2,7 @@
  * Finds the secondary index entries to delete together with cleared data. They cannot be derived from a damaged value.
  * In that case all entries of the bucket are scanned, and those of keys on the arc are deleted.
  */
-import type { BackgroundWork, BucketId } from '../../../base/index.js';
+import type { BucketId, Pacer } from '../../../base/index.js';
 import { keyOfPlace } from '../../../protocol/indexes/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Engine, EnginePair } from '../../engine/index.js';
@@ -19,7 +19,7 @@ export class ClearedEntries {
     private readonly engine: Engine,
     private readonly known: KnownIndexes,
     private readonly arc: Arc,
-    private readonly work: BackgroundWork,
+    private readonly work: Pacer,
   ) {}
 
   /** The engine keys of the index entries of these data pairs, which must be of one bucket. */

@@ -186,6 +186,22 @@ export function indexKey(bucketId: BucketId, key: Buffer): Buffer {
   return bytes;
 }
 
+/** Views of `scratch`, by length. */
+const scratchViews: Buffer[] = [];
+
+/** The index key of a data key. It is valid only until the next call into this file, which saves an allocation. */
+export function transientIndexKeyOf(storedKey: Buffer): Buffer {
+  const length = storedKey.length - dataHeaderBytes + indexHeaderBytes;
+  if (length > shortBytes) return indexKey(bucketOfDataKey(storedKey), userKeyOfDataKey(storedKey));
+  scratch[0] = indexTag;
+  writeU16(scratch, bucketOfDataKey(storedKey), 1);
+  for (let at = indexHeaderBytes; at < length; at++) {
+    scratch[at] = storedKey[at + dataHeaderBytes - indexHeaderBytes] as number;
+  }
+  scratchViews[length] ??= scratch.subarray(0, length);
+  return scratchViews[length];
+}
+
 /**
  * The value of records whose key is all that matters, in the ordered index and in expiry hints. It is not empty,
  * because RocksDB's binding copies each value and leaks the copy of an empty one (32 bytes per put).

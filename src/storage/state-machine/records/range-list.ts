@@ -18,7 +18,9 @@ export function iterateAll(engine: Engine, ranges: readonly EngineRange[]): Pair
   const next = (count: number, callback: EngineCallback<readonly EnginePair[]>): void =>
     iterator.next(count, (error, pairs) => {
       const { lt } = ranges[at] as EngineRange;
-      const end = pairs.findIndex(([key]) => Buffer.compare(key, lt) >= 0);
+      const isBeyond = ([key]: EnginePair): boolean => Buffer.compare(key, lt) >= 0;
+      const lastPair = pairs.at(-1);
+      const end = lastPair !== undefined && isBeyond(lastPair) ? pairs.findIndex(isBeyond) : -1;
       const beyond = pairs[end]?.[0];
       if (error !== undefined || beyond === undefined) {
         callback(error, pairs);

@@ -228,6 +228,12 @@ export class ShardState {
     while (this.isApplying) await (this.splitting ?? new Promise<void>((resolve) => clock.defer(resolve)));
   }
 
+  /** Runs the queued work, until some of it has to wait again. */
+  resumeApplying(): void {
+    this.isApplying = false;
+    while (!this.isApplying && this.queue.length > 0) this.queue.shift()?.();
+  }
+
   giveUpApplying(): void {
     this.isStuck = true;
     this.isApplying = false;

@@ -19,7 +19,7 @@ import {
   systemShardId,
 } from '../../../base/index.js';
 import { ringSize } from '../../../protocol/ring/index.js';
-import type { Engine, KeyRange } from '../../engine/index.js';
+import type { Engine, EnginePair, KeyRange } from '../../engine/index.js';
 import { KnownIndexes } from '../indexes/known-indexes.js';
 import { readAllSoundly } from '../records/isolated-reads.js';
 import {
@@ -39,9 +39,10 @@ import {
 } from '../records/keys.js';
 import { firstKey, rangesOfShard, writeBatch } from '../records/ranges.js';
 import { decodeDroppedBuckets, decodeKeptArc, decodePosition } from '../shards/shard-records.js';
-import { clearShard, putPair } from './snapshot-install.js';
+import { clearShard } from './snapshot-install.js';
 import { SnapshotParser } from './snapshot-parser.js';
 import { openSnapshotSource, type SnapshotSource } from './snapshot-source.js';
+import { putPair } from './snapshot-writer.js';
 
 const chunkBytes = 256 * 1024;
 
@@ -135,7 +136,8 @@ async function copyShard(
   const found = await sourceOf(from, { shardId, arc }, bucketIds);
   if (found === undefined || typeof found === 'string') return found;
   const { source, featureLevel } = found;
-  const parser = new SnapshotParser();
+  const pairs: EnginePair[] = [];
+  const parser = new SnapshotParser((key, value) => pairs.push([key, value]));
   try {
     for (;;) {
       goesOn();
@@ -148,10 +150,11 @@ async function copyShard(
         return chunk;
       }
       const batch = to.batch();
-      for (const record of parser.records(chunk)) if ('pair' in record) putPair(batch, ...record.pair, featureLevel);
+      parser.add(chunk);
+      for (const pair of pairs.splice(0)) putPair(batch, ...pair, featureLevel);
       await writeBatch(batch, false);
     }
-    parser.end();
+    parser.end(shardId);
     return undefined;
   } finally {
     await source.close();

@@ -9,9 +9,10 @@
 import { crc32 } from 'node:zlib';
 import { RingraftError, type ShardId } from '../../../base/index.js';
 import { encodeConfiguration, type SnapshotMetadata } from '../../../raft/index.js';
-import type { EnginePair } from '../../engine/index.js';
-import { isIntact } from '../records/checksums.js';
-import { isDataKey } from '../records/keys.js';
+import { isRecordIntact } from '../records/checksums.js';
+import { dataTag } from '../records/keys.js';
+import { u32At } from '../records/numbers.js';
+import { isWellFormed } from '../records/stored-values.js';
 import { headerTag, pairHeadBytes, pairTag, snapshotVersion, trailerBytes, trailerTag } from './snapshot-source.js';
 
 export type SnapshotHeader = {
@@ -23,7 +24,8 @@ export type SnapshotHeader = {
   readonly configuration: string;
 };
 
-export type SnapshotRecord = { readonly header: SnapshotHeader } | { readonly pair: EnginePair };
+/** Receives views of the stream's bytes. The stream's checksum is verified only at its end. */
+export type OnPair = (key: Buffer, value: Buffer) => void;
 
 const headerHeadBytes = 5;
 /** Values are under 1 MB, but a shard's session table is a single record and can be much larger. */
@@ -38,105 +40,41 @@ export class SnapshotParser {
   private wanted = 1;
   private crc = 0;
   private pairs = 0;
+  private header: SnapshotHeader | undefined;
   private isEnded = false;
 
-  /** Yields the records that these bytes complete, as views where possible. Throws CORRUPT on damage. */
-  *records(piece: Buffer): Generator<SnapshotRecord> {
+  /** Without `onPair`, the snapshot is only verified. */
+  constructor(private readonly onPair?: OnPair) {}
+
+  /** Parses the records that these bytes complete. Throws CORRUPT on damage. */
+  add(piece: Buffer): void {
     if (piece.length === 0) return;
+    if (this.isEnded) throw corrupt('goes on after its end');
     this.pieces.push(piece);
     this.held += piece.length;
     if (this.held < this.wanted) return;
-    let rest = this.pieces.length === 1 ? piece : Buffer.concat(this.pieces);
+    const bytes = this.pieces.length === 1 ? piece : Buffer.concat(this.pieces);
+    let at = 0;
     for (;;) {
-      if (this.isEnded && rest.length > 0) throw corrupt('goes on after its end');
-      const size = recordBytes(rest);
-      this.wanted = size;
-      if (rest.length < size) break;
-      const record = rest.subarray(0, size);
-      rest = rest.subarray(size);
-      if (record[0] === trailerTag) this.checkTrailer(record);
-      else yield this.parse(record);
+      this.wanted = recordBytes(bytes, at);
+      const end = at + this.wanted;
+      if (end > bytes.length || bytes[at] === trailerTag) break;
+      if (bytes[at] === headerTag) this.header = parseHeader(bytes.subarray(at, end));
+      else this.parsePair(bytes, at, end);
+      at = end;
     }
+    // One call covers all these records, because a call costs more than the checksum of a small pair.
+    if (at > 0) this.crc = crc32(bytes.subarray(0, at), this.crc);
+    const rest = bytes.subarray(at);
     this.pieces = rest.length === 0 ? [] : [rest];
     this.held = rest.length;
-  }
-
-  /** Throws CORRUPT unless the trailer was parsed. */
-  end(): void {
-    if (!this.isEnded) throw corrupt('has no end');
-  }
-
-  private parse(record: Buffer): SnapshotRecord {
-    this.crc = crc32(record, this.crc);
-    if (record[0] === headerTag) return { header: parseHeader(record) };
-    this.pairs++;
-    const valueAt = pairHeadBytes + record.readUInt32BE(1);
-    const pair = [record.subarray(pairHeadBytes, valueAt), record.subarray(valueAt)] as const;
-    this.checkPair(pair);
-    return { pair };
-  }
-
-  /** The snapshot's checksum covers only the transfer. A value's own checksum also detects damage at the sender. */
-  private checkPair([key, value]: EnginePair): void {
-    if (isDataKey(key) && !isIntact(key, value)) throw corrupt('holds a value that is not as it was written');
-  }
-
-  private checkTrailer(record: Buffer): void {
-    if (record.readUIntBE(1, 6) !== this.pairs) throw corrupt('has fewer pairs than it should');
-    if (record.readUInt32BE(7) !== this.crc) throw corrupt('does not match its checksum');
-    this.isEnded = true;
-  }
-}
-
-/** The size of the record that starts here or, while its header is incomplete, the size of the header. */
-function recordBytes(bytes: Buffer): number {
-  if (bytes.length === 0) return 1;
-  const size = wholeRecordBytes(bytes);
-  if (size > maxRecordBytes) throw corrupt(`has a record of ${size} bytes`);
-  return size;
-}
-
-function wholeRecordBytes(bytes: Buffer): number {
-  switch (bytes[0]) {
-    case trailerTag:
-      return trailerBytes;
-    case headerTag:
-      return bytes.length < headerHeadBytes ? headerHeadBytes : headerHeadBytes + bytes.readUInt32BE(1);
-    case pairTag:
-      if (bytes.length < pairHeadBytes) return pairHeadBytes;
-      return pairHeadBytes + bytes.readUInt32BE(1) + bytes.readUInt32BE(5);
-    default:
-      throw corrupt('holds something unknown');
-  }
-}
-
-function parseHeader(record: Buffer): SnapshotHeader {
-  try {
-    return JSON.parse(record.toString('utf8', headerHeadBytes)) as SnapshotHeader;
-  } catch {
-    throw corrupt('has a header that does not read');
-  }
-}
-
-/** Verifies a snapshot as it streams by, without keeping its data. */
-export class SnapshotCheck {
-  private readonly parser = new SnapshotParser();
-  private header: SnapshotHeader | undefined;
-  /** The number of pairs seen so far. */
-  pairs = 0;
-
-  /** Throws CORRUPT on damage. */
-  add(piece: Buffer): void {
-    for (const record of this.parser.records(piece)) {
-      if ('header' in record) this.header = record.header;
-      else this.pairs++;
-    }
+    if (rest.length >= this.wanted) this.checkTrailer(rest);
   }
 
   /** Throws CORRUPT unless the stream was a complete snapshot of this shard, and matches `expected`. */
   end(shardId: ShardId, expected?: SnapshotMetadata): void {
-    this.parser.end();
-    const { header } = this;
+    if (!this.isEnded) throw corrupt('has no end');
+    const header = this.header;
     if (header?.version !== snapshotVersion || header.shardId !== shardId) {
       throw corrupt(`is not one of shard ${shardId}`);
     }
@@ -148,5 +86,57 @@ export class SnapshotCheck {
     if (header.configuration !== encodeConfiguration(configuration).toString('base64')) {
       throw corrupt('is of another configuration than announced');
     }
+  }
+
+  private parsePair(bytes: Buffer, at: number, end: number): void {
+    this.pairs++;
+    const keyAt = at + pairHeadBytes;
+    const valueAt = keyAt + u32At(bytes, at + 1);
+    const value = bytes.subarray(valueAt, end);
+    if (valueAt > keyAt && bytes[keyAt] === dataTag) this.checkPair(bytes, keyAt, valueAt, value);
+    this.onPair?.(bytes.subarray(keyAt, valueAt), value);
+  }
+
+  /** The snapshot's checksum covers only the transfer. A value's own checksum also detects damage at the sender. */
+  private checkPair(bytes: Buffer, keyAt: number, valueAt: number, value: Buffer): void {
+    if (isWellFormed(value) && isRecordIntact(bytes, keyAt, valueAt, valueAt + value.length)) return;
+    throw corrupt('holds a value that is not as it was written');
+  }
+
+  private checkTrailer(rest: Buffer): void {
+    if (rest.readUIntBE(1, 6) !== this.pairs) throw corrupt('has fewer pairs than it should');
+    if (rest.readUInt32BE(7) !== this.crc) throw corrupt('does not match its checksum');
+    if (rest.length > trailerBytes) throw corrupt('goes on after its end');
+    this.isEnded = true;
+  }
+}
+
+/** The size of the record that starts at `at` or, while its header is incomplete, the size of the header. */
+function recordBytes(bytes: Buffer, at: number): number {
+  if (at === bytes.length) return 1;
+  const size = wholeRecordBytes(bytes, at);
+  if (size > maxRecordBytes) throw corrupt(`has a record of ${size} bytes`);
+  return size;
+}
+
+function wholeRecordBytes(bytes: Buffer, at: number): number {
+  const left = bytes.length - at;
+  switch (bytes[at]) {
+    case trailerTag:
+      return trailerBytes;
+    case headerTag:
+      return left < headerHeadBytes ? headerHeadBytes : headerHeadBytes + u32At(bytes, at + 1);
+    case pairTag:
+      return left < pairHeadBytes ? pairHeadBytes : pairHeadBytes + u32At(bytes, at + 1) + u32At(bytes, at + 5);
+    default:
+      throw corrupt('holds something unknown');
+  }
+}
+
+function parseHeader(record: Buffer): SnapshotHeader {
+  try {
+    return JSON.parse(record.toString('utf8', headerHeadBytes)) as SnapshotHeader;
+  } catch {
+    throw corrupt('has a header that does not read');
   }
 }

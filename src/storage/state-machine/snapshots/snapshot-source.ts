@@ -7,11 +7,12 @@
  *   trailer  = "T" pairs:u48 crc:u32                                crc over everything before it
  */
 import { crc32 } from 'node:zlib';
-import { type BucketId, RingraftError } from '../../../base/index.js';
+import { type BucketId, emptyBytes, RingraftError } from '../../../base/index.js';
 import { encodeConfiguration } from '../../../raft/index.js';
 import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
 import { isUnreadable, readAllSoundly, unreadable } from '../records/isolated-reads.js';
-import { type Arc, singleRecords, systemKey } from '../records/keys.js';
+import { type Arc, copyBytes, singleRecords, systemKey } from '../records/keys.js';
+import { writeU32 } from '../records/numbers.js';
 import { PairCheck } from '../records/pair-check.js';
 import { iterateAll, type PairSource } from '../records/range-list.js';
 import { closed, dataRanges, rangesOfShard } from '../records/ranges.js';
@@ -19,6 +20,7 @@ import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { HeldBuckets } from '../shards/held-buckets.js';
 import type { ShardPosition, ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
+import { weighBuckets } from './snapshot-progress.js';
 
 export const snapshotVersion = 1;
 export const headerTag = 0x48;
@@ -34,6 +36,8 @@ export type SnapshotSource = {
    * state is damaged.
    */
   nextChunk(maxBytes: number): Promise<Buffer | undefined>;
+  /** The approximate share of the snapshot that was returned so far, from 0 to 1. Undefined if it is unknown. */
+  readonly part: number | undefined;
   close(): Promise<void>;
 };
 
@@ -59,14 +63,16 @@ function encodeHeader(position: ShardPosition): Buffer {
   return Buffer.concat([head, body]);
 }
 
-function encodePair([key, value]: EnginePair): Buffer {
-  const bytes = Buffer.allocUnsafe(pairHeadBytes + key.length + value.length);
-  bytes[0] = pairTag;
-  bytes.writeUInt32BE(key.length, 1);
-  bytes.writeUInt32BE(value.length, 5);
-  key.copy(bytes, pairHeadBytes);
-  value.copy(bytes, pairHeadBytes + key.length);
-  return bytes;
+const pairBytes = ([key, value]: EnginePair): number => pairHeadBytes + key.length + value.length;
+
+/** Returns the offset after the pair. */
+function writePair(bytes: Buffer, at: number, [key, value]: EnginePair): number {
+  bytes[at] = pairTag;
+  writeU32(bytes, key.length, at + 1);
+  writeU32(bytes, value.length, at + 5);
+  copyBytes(key, bytes, at + pairHeadBytes);
+  bytes.set(value, at + pairHeadBytes + key.length);
+  return at + pairHeadBytes + key.length + value.length;
 }
 
 export type SnapshotParts = {
@@ -113,24 +119,36 @@ export function openSnapshotSource(
   const others = rangesOfShard(shardId, arc, []).filter(({ gte }) => !keys.some((key) => key.equals(gte)));
   const data = dataRanges(arc, bucketIds).map((range) => ({ ...range, ...readAhead }));
   const iterators = [...others.map((range) => engine.iterate(range)), iterateAll(engine, data)];
-  const begin = async (): Promise<EnginePair[]> => {
+  const begin = async (): Promise<Beginning> => {
     const values = await records;
-    return keys.flatMap((key, at) => (values[at] === undefined ? [] : [[key, values[at]] as const]));
+    const pairs = keys.flatMap((key, at) => (values[at] === undefined ? [] : [[key, values[at]] as const]));
+    return { pairs, partAt: await weighBuckets(engine, arc, bucketIds) };
   };
   return new RangeSource(position, begin, iterators, new PairCheck(engine), onDamage);
 }
 
+type Beginning = {
+  /** The pairs that precede those of the iterators. */
+  readonly pairs: readonly EnginePair[];
+  readonly partAt: ((key: Buffer) => number | undefined) | undefined;
+};
+
 class RangeSource implements SnapshotSource {
+  part: number | undefined;
+  private partAt: Beginning['partAt'];
   private crc = 0;
   private pairs = 0;
-  private ahead: EnginePair[] = [];
+  private page: readonly EnginePair[] = [];
+  /** The number of pairs of `page` that were returned. */
+  private taken = 0;
+  /** The next page, which the engine reads on its own threads while this one is encoded and sent. */
+  private reading: Promise<readonly EnginePair[]> | undefined;
   private started = false;
   private finished = false;
 
   constructor(
     readonly position: ShardPosition,
-    /** Returns the pairs that precede those of the iterators. */
-    private readonly begin: () => Promise<EnginePair[]>,
+    private readonly begin: () => Promise<Beginning>,
     private readonly iterators: PairSource[],
     private readonly pairCheck: PairCheck,
     private readonly onDamage: (error: Error) => void,
@@ -147,63 +165,69 @@ class RangeSource implements SnapshotSource {
 
   private async read(maxBytes: number): Promise<Buffer | undefined> {
     if (this.finished) return undefined;
-    const pieces: Buffer[] = [];
-    let bytes = 0;
-    const add = (piece: Buffer): void => {
-      this.crc = crc32(piece, this.crc);
-      pieces.push(piece);
-      bytes += piece.length;
-    };
-    if (!this.started) {
-      this.started = true;
-      this.ahead = await this.begin();
-      add(encodeHeader(this.position));
-    }
+    const header = this.started ? emptyBytes : await this.start();
+    const pairs: EnginePair[] = [];
+    let bytes = header.length;
     while (bytes < maxBytes) {
-      const pair = await this.nextPair();
-      if (pair === undefined) {
-        pieces.push(this.trailer());
-        this.finished = true;
-        break;
-      }
-      const size = pairHeadBytes + pair[0].length + pair[1].length;
-      if (bytes > 0 && bytes + size > maxBytes) {
-        this.ahead.unshift(pair);
-        break;
-      }
-      this.pairs++;
-      add(encodePair(pair));
+      if (this.taken === this.page.length) await this.turnPage();
+      const pair = this.page[this.taken];
+      this.finished ||= pair === undefined;
+      if (pair === undefined || (bytes > 0 && bytes + pairBytes(pair) > maxBytes)) break;
+      this.taken++;
+      pairs.push(pair);
+      bytes += pairBytes(pair);
     }
-    return Buffer.concat(pieces);
+    return this.encode(header, pairs, bytes);
   }
 
-  private trailer(): Buffer {
-    const bytes = Buffer.alloc(trailerBytes);
-    bytes[0] = trailerTag;
-    bytes.writeUIntBE(this.pairs, 1, 6);
-    bytes.writeUInt32BE(this.crc, 7);
-    return bytes;
+  /** Returns the header. */
+  private async start(): Promise<Buffer> {
+    this.started = true;
+    ({ pairs: this.page, partAt: this.partAt } = await this.begin());
+    return encodeHeader(this.position);
   }
 
-  private async nextPair(): Promise<EnginePair | undefined> {
-    while (this.ahead.length === 0) {
+  private encode(header: Buffer, pairs: readonly EnginePair[], bytes: number): Buffer {
+    const chunk = Buffer.allocUnsafe(bytes + (this.finished ? trailerBytes : 0));
+    let at = header.copy(chunk);
+    for (const pair of pairs) at = writePair(chunk, at, pair);
+    this.pairs += pairs.length;
+    if (at > 0) this.crc = crc32(chunk.subarray(0, at), this.crc);
+    this.part = this.partAt?.(pairs.at(-1)?.[0] ?? emptyBytes) ?? this.part;
+    if (!this.finished) return chunk;
+    chunk[at] = trailerTag;
+    chunk.writeUIntBE(this.pairs, at + 1, 6);
+    chunk.writeUInt32BE(this.crc, at + 7);
+    this.part = 1;
+    return chunk;
+  }
+
+  /** The new page is empty at the end of the snapshot. */
+  private async turnPage(): Promise<void> {
+    this.page = await (this.reading ?? this.readPage());
+    this.taken = 0;
+    this.reading = this.readPage();
+    // The next turn reports a failure.
+    this.reading.catch(() => {});
+  }
+
+  private async readPage(): Promise<readonly EnginePair[]> {
+    for (;;) {
       const [iterator] = this.iterators;
-      if (iterator === undefined) return undefined;
+      if (iterator === undefined || this.finished) return [];
       const pairs = await new Promise<readonly EnginePair[]>((resolve, reject) => {
         iterator.next(pairsPerRead, (error, some) => (error === undefined ? resolve(some) : reject(unreadable(error))));
       });
       await this.pairCheck.check(pairs);
-      this.ahead = [...pairs];
-      if (pairs.length === 0) {
-        this.iterators.shift();
-        await closed(iterator);
-      }
+      if (pairs.length > 0) return pairs;
+      this.iterators.shift();
+      await closed(iterator);
     }
-    return this.ahead.shift();
   }
 
   async close(): Promise<void> {
     this.finished = true;
+    await this.reading?.catch(() => {});
     for (const iterator of this.iterators.splice(0)) await closed(iterator);
   }
 }

@@ -13,11 +13,12 @@ export function leavingGauge(context: Context, what: string) {
   let left = 0;
   const show = (note: string): void => gauge.show((total ?? 0) - left, total, note);
   return {
-    look(node: NodeView): void {
+    /** `copied` describes the bytes that were copied so far. */
+    look(node: NodeView, copied: string): void {
       left = toGo(node);
       total = Math.max(total ?? 0, left);
       const gone = node.liveness === 'alive' ? '' : `the node is ${node.liveness}`;
-      show(left === 0 ? '' : gone);
+      show(left === 0 ? '' : [copied, gone].filter((note) => note !== '').join('; '));
     },
     silent: show,
     stop: gauge.stop,

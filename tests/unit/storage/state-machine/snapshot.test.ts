@@ -4,9 +4,9 @@
  */
 import { join } from 'node:path';
 import test from '#ava';
-import { RingraftError } from '../../../../src/base/index.js';
+import { RingraftError, shardId } from '../../../../src/base/index.js';
 import type { EngineBatch } from '../../../../src/storage/engine/index.js';
-import { nodeSnapshotFiles } from '../../../../src/storage/state-machine/index.js';
+import { nodeSnapshotFiles, type SnapshotPreload } from '../../../../src/storage/state-machine/index.js';
 import { drain, everything } from '../../../support/engine-calls.js';
 import { StoreFixture, theShard } from '../../../support/store-fixture.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
@@ -246,6 +246,96 @@ test('pitfall 30: an interrupted installation whose staged bytes are lost reques
   target.engine.crash();
   t.is(await target.restart(), 700);
   t.false((await target.store.openShard(theShard)).needsSnapshot);
+});
+
+const noPauses = { rest: async () => {} };
+
+async function snapshotBytes(source: StoreFixture) {
+  const { path, metadata } = await source.stageSnapshot(source.files, 100_000);
+  return { bytes: source.files.staged.get(path) as Buffer, metadata };
+}
+
+async function preload(target: StoreFixture, bytes: Buffer): Promise<SnapshotPreload> {
+  const started = target.store.replacer.preload(theShard) as SnapshotPreload;
+  for (let at = 0; at < bytes.length; at += 10_000) await started.add(bytes.subarray(at, at + 10_000), noPauses);
+  return started;
+}
+
+/** A shard whose snapshot takes several engine batches. */
+async function large(): Promise<StoreFixture> {
+  const source = await filled(3, 'new');
+  const commands = Array.from({ length: 3300 }, (_, at) => ({ key: `${'long'.repeat(at % 20)}${at}`, value: 'v' }));
+  await source.apply({ commands });
+  await source.sync();
+  return source;
+}
+
+test('only an empty shard is preloaded, and a crash at any batch leaves it empty or complete', async (t) => {
+  const source = await large();
+  t.is(source.store.replacer.preload(theShard), undefined);
+  const { bytes, metadata } = await snapshotBytes(source);
+  let partial = 0;
+  for (let batches = 0, isFinished = false; !isFinished; batches++) {
+    for (const keep of [0, 2]) {
+      const target = await StoreFixture.start();
+      const { stopped } = stopAtBatch(target, batches, keep);
+      const installed = preload(target, bytes).then((whole) => target.store.installSnapshot(theShard, whole, metadata));
+      isFinished = await Promise.race([installed.then(() => true), stopped.then(() => false)]);
+      if (!isFinished && target.dump().length > 1000) partial++;
+      if (isFinished) t.deepEqual((await target.scan()).pairs, (await source.scan()).pairs);
+      if (isFinished) target.engine.crash();
+      t.is(await target.restart(), isFinished ? metadata.index : 0);
+      t.false(target.store.places.positionOf(theShard).needsSnapshot, 'the replica keeps its id and its vote');
+      t.deepEqual(target.dump(), isFinished ? source.dump() : []);
+    }
+  }
+  t.true(partial > 0);
+});
+
+test('an entry aborts a preload, and is applied to an empty shard', async (t) => {
+  const { bytes, metadata } = await snapshotBytes(await large());
+  const [target, expected] = [await StoreFixture.start(), await StoreFixture.start()];
+  const whole = await preload(target, bytes);
+  const entry = { commands: [{ key: 'k1', value: 'first', absent: true }] };
+  t.deepEqual(await target.apply(entry), await expected.apply(entry));
+  t.false(whole.isActive);
+  t.throws(() => whole.verify(metadata), { message: /no longer waits/ });
+  for (const store of [target, expected]) await store.sync();
+  t.deepEqual(target.dump(), expected.dump());
+});
+
+test('a staged snapshot or a removal that follows a preload leaves nothing of it', async (t) => {
+  const { bytes } = await snapshotBytes(await large());
+  const [other, replaced, removed] = [await filled(2, 'other'), await StoreFixture.start(), await StoreFixture.start()];
+  await preload(replaced, bytes);
+  const { path, metadata } = await other.stageSnapshot(replaced.files);
+  await replaced.store.installSnapshot(theShard, path, metadata);
+  t.deepEqual(replaced.dump(), other.dump());
+  await preload(removed, bytes);
+  await removed.store.removeShard(theShard);
+  t.deepEqual(removed.dump(), []);
+});
+
+test('a preload refuses a key outside its shard before the checksum is known', async (t) => {
+  const { bytes } = await snapshotBytes(await filled(12, 'new'));
+  const otherShard = await StoreFixture.start();
+  await otherShard.store.openShard(shardId(2));
+  const ofOtherShard = otherShard.store.replacer.preload(shardId(2)) as SnapshotPreload;
+  await t.throwsAsync(ofOtherShard.add(bytes, noPauses), { message: /key of another shard/ });
+  const narrow = await StoreFixture.start();
+  narrow.store.useArcs(() => ({ start: 0, end: 1 }));
+  await t.throwsAsync(preload(narrow, bytes), { message: /key of another shard/ });
+});
+
+test('a snapshot tells how much of it has been read', async (t) => {
+  const source = await large();
+  const { bytes } = await snapshotBytes(source);
+  const snapshot = await source.store.createSnapshot(theShard);
+  for (let read = 0; read < bytes.length; ) {
+    read += ((await snapshot.nextChunk(20_000)) as Buffer).length;
+    t.true(Math.abs((snapshot.part as number) - read / bytes.length) < 0.05, `${snapshot.part} at byte ${read}`);
+  }
+  await snapshot.close();
 });
 
 test('a shard that applied nothing has no snapshot', async (t) => {

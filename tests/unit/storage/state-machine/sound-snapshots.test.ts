@@ -65,14 +65,14 @@ test('data overwritten while a snapshot is read are not taken for damage', async
     const commands = words.map(({ key }, at) => (at % 2 === 0 ? { key } : { key, value: 'another' }));
     await fixture.apply({ featureLevel, commands });
     await fixture.sync();
-    const parser = new SnapshotParser();
     const values: string[] = [];
+    const parser = new SnapshotParser((key, value) => {
+      if (key[0] === 0x64) values.push(value.toString('latin1'));
+    });
     for (let chunk = await source.nextChunk(1000); chunk !== undefined; chunk = await source.nextChunk(1000)) {
-      for (const record of parser.records(chunk)) {
-        if ('pair' in record && record.pair[0][0] === 0x64) values.push(record.pair[1].toString('latin1'));
-      }
+      parser.add(chunk);
     }
-    parser.end();
+    parser.end(theShard);
     await source.close();
     t.is(values.filter((value) => value.includes('value ')).length, words.length);
     t.is(fixture.store.damage.reasonOf(theShard), undefined);
@@ -97,8 +97,8 @@ test('a snapshot with a valid checksum that holds a corrupt value is refused', a
   const bytes = Buffer.from(fixture.files.staged.get(path) as Buffer);
   const read = (): void => {
     const parser = new SnapshotParser();
-    for (const _ of parser.records(bytes)) void _;
-    parser.end();
+    parser.add(bytes);
+    parser.end(theShard);
   };
   t.notThrows(read);
   const at = bytes.indexOf('value 123');

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { ClusterView, ManagerRequest, NodeView } from '../../../../src/protocol/wire/index.js';
+import type { ClusterView, ManagerRequest, NodeStatus, NodeView } from '../../../../src/protocol/wire/index.js';
 import { FakeClient, hastyClock, kvctl, type RunOptions } from '../../../support/fake-client.js';
 import { aNodeView, aView, managing, threeNodes } from '../../../support/views.js';
 
@@ -80,6 +80,51 @@ test('drain --wait shows what is left until the node is drained, and survives a 
 test('drain --wait -o json reserves standard output for the result', async (t) => {
   const { out } = await node(['drain', 'n2', '--wait', '-o', 'json'], clientWith([draining(1, 0), drained]));
   t.deepEqual(JSON.parse(out.toString()), { node: 'n2', epoch: 43, condition: 'drained' });
+});
+
+/** A drain of 4 replicas of 100 MB, of which n3 receives 10 MB a second, on top of what it had received before. */
+async function measuredDrain(isOld: boolean, ...argv: readonly string[]) {
+  const clock = hastyClock();
+  const startMs = clock.nowMs();
+  const copies = (): number => Math.min(4, (clock.nowMs() - startMs) / 10_000);
+  const client = new FakeClient();
+  client.onManage = ({ op }) => {
+    if (op !== 'view') return { done: true, epoch: 43 };
+    const left = 4 - Math.floor(copies());
+    return { view: left === 0 ? drained : { ...draining(left, 0), waitingMoves: left } };
+  };
+  client.statusOf = (nodeId) => {
+    if (nodeId === 'n2') throw new RingraftError('TIMEOUT', 'slow');
+    const received = nodeId === 'n3' ? 7 + copies() : 0;
+    const counters = { snapshotBytesReceived: Math.round(received * 1e8), snapshotsInstalled: Math.floor(received) };
+    const sending = nodeId === 'n1' && !isOld ? { sendingSnapshots: [{ part: copies() % 1 }] } : {};
+    return { nodeId, startedAtMs: 1, counters, ...sending } as unknown as NodeStatus;
+  };
+  const { code, out, err } = await node(['drain', 'n2', '--wait', ...argv], client, { clock });
+  return { code, out: out.toString(), lines: err.trimEnd().split('\n') };
+}
+
+test('drain --wait shows the bytes copied, their rate and the time left', async (t) => {
+  const { code, lines } = await measuredDrain(false);
+  t.is(code, 0);
+  t.is(lines[1], 'draining n2    0 %  0 of 4 replicas  10.0 MB copied, 10.0 MB/s, about 39.0 s left');
+  t.is(lines.at(-1), 'copied 400.0 MB in 40.0 s, 10.0 MB/s');
+  t.true(lines.length < 16, 'a log gets a line every few seconds');
+});
+
+test('with nodes of an older release, the time left is shown once a replica has moved', async (t) => {
+  const { lines } = await measuredDrain(true);
+  t.is(lines[1], 'draining n2    0 %  0 of 4 replicas  10.0 MB copied, 10.0 MB/s');
+  t.regex(
+    lines.find((line) => line.includes('left')) ?? '',
+    /1 of 4 replicas {2}110.0 MB copied, 10.0 MB\/s, about 33/,
+  );
+});
+
+test('drain --wait -o json has the progress as JSON lines on standard error, and the totals in its result', async (t) => {
+  const { out, lines } = await measuredDrain(false, '-o', 'json');
+  t.deepEqual(JSON.parse(out).copied, { bytes: 4e8, bytesPerSecond: 1e7, seconds: 40 });
+  t.deepEqual(JSON.parse(lines[1] as string), { bytes: 1e7, bytesPerSecond: 1e7, bytesLeft: 39e7, secondsLeft: 39 });
 });
 
 test('the reason why a drain is blocked is reported once', async (t) => {

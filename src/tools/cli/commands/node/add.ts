@@ -15,6 +15,7 @@ import {
 import { exitCodes, startGauge } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { CopyMeter } from '../../parts/copy-meter.js';
 import { controlOf, requireLocal } from '../../parts/local-cluster.js';
 import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { startElsewhere } from '../../parts/node-process.js';
@@ -68,15 +69,24 @@ async function untilMember(
 }
 
 /** Waits until rebalancing has finished. Returns false after Ctrl-C. */
-async function untilSettled(context: Context, client: RingraftClient, id: string, timeoutMs: number | undefined) {
+async function untilSettled(
+  context: Context,
+  client: RingraftClient,
+  id: string,
+  timeoutMs: number | undefined,
+  meter: CopyMeter,
+) {
   const gauge = startGauge(context.io, `moving replicas to ${id}`, 'replicas');
   let total = 0;
   let settled = 0;
   const look = async (): Promise<boolean> => {
-    const left = movesLeft(await fetchView(client, context.timeoutMs));
+    const view = await fetchView(client, context.timeoutMs);
+    const left = movesLeft(view);
     total = Math.max(total, left);
     settled = left === 0 ? settled + 1 : 0;
-    if (total > 0) gauge.show(total - left, total, '');
+    // The polls that only confirm the end are not part of the time that the copies took.
+    if (settled <= 1) await meter.look(view, settled === 1);
+    if (total > 0) gauge.show(total - left, total, meter.note);
     return settled >= settledPolls;
   };
   const unmet = () => 'replicas are still being moved; they go on';
@@ -115,10 +125,12 @@ export const add: Command = {
       io.err.write(`the order stays in force: ${node} runs and goes on asking to be taken in\n`);
       return exitCodes.interrupted;
     }
-    if (wait !== undefined && !(await untilSettled(context, client, node, wait.timeoutMs))) {
+    const meter = new CopyMeter(context, client, node);
+    if (wait !== undefined && !(await untilSettled(context, client, node, wait.timeoutMs, meter))) {
       io.err.write(`the order stays in force: ${node} is in the cluster, replicas go on being moved\n`);
       return exitCodes.interrupted;
     }
+    meter.printTotals();
     const { epoch, nodes } = await fetchView(client, timeoutMs);
     const replicas = nodes.find(({ id }) => id === node)?.replicas ?? 0;
     const line = `${node} is in the cluster (zone ${member.zone}, weight ${member.weight}, epoch ${epoch})`;
@@ -127,7 +139,7 @@ export const add: Command = {
     const { zone: itsZone, weight: itsWeight } = member;
     await report(
       context,
-      { node, zone: itsZone, weight: itsWeight, epoch, replicas, settled: wait !== undefined },
+      { node, zone: itsZone, weight: itsWeight, epoch, replicas, settled: wait !== undefined, ...meter.result },
       `${line}${holds}`,
     );
     return exitCodes.ok;

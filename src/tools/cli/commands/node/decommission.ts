@@ -7,6 +7,7 @@ import { recordRemoved } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type Command, flag } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { CopyMeter } from '../../parts/copy-meter.js';
 import { leavingGauge, problemPrinter, toGo } from '../../parts/drain-progress.js';
 import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
@@ -32,6 +33,7 @@ async function untilRemoved(
   client: RingraftClient,
   request: Decommission,
   timeoutMs: number | undefined,
+  meter: CopyMeter,
 ): Promise<number | undefined> {
   const { node: id } = request;
   const gauge = leavingGauge(context, `draining ${id}`);
@@ -46,7 +48,8 @@ async function untilRemoved(
     }
     if (node.condition === 'up') throw new RingraftError('CONFLICT', `${id} is up again: somebody recommissioned it`);
     tell(view.problems);
-    gauge.look(node);
+    await meter.look(view, toGo(node) === 0);
+    gauge.look(node, meter.note);
     if (toGo(node) === 0) epoch = await tryDecommission(client, request, context.timeoutMs);
     return epoch !== undefined;
   };
@@ -81,7 +84,8 @@ export const decommission: Command = {
       const next = `\`kvctl node decommission ${node} --wait\` stays and removes it then`;
       throw new RingraftError('BUSY', `${node} still holds replicas and is being drained: ${next}`);
     }
-    epoch ??= await untilRemoved(context, client, request, wait?.timeoutMs);
+    const meter = new CopyMeter(context, client);
+    epoch ??= await untilRemoved(context, client, request, wait?.timeoutMs, meter);
     if (epoch === undefined) {
       const how = `\`kvctl node decommission ${node}\` removes it once it is drained, \`recommission\` ends it`;
       io.err.write(`the order stays in force: ${node} goes on draining; ${how}\n`);
@@ -89,7 +93,12 @@ export const decommission: Command = {
     }
     const runs = forgetLocally(context, node);
     const next = runs ? `; \`kvctl node stop ${node}\` ends its process` : '';
-    await report(context, { node, epoch, removed: true }, `${node} is out of the cluster (epoch ${epoch})${next}`);
+    meter.printTotals();
+    await report(
+      context,
+      { node, epoch, removed: true, ...meter.result },
+      `${node} is out of the cluster (epoch ${epoch})${next}`,
+    );
     return exitCodes.ok;
   },
 };

@@ -5,12 +5,19 @@ import type { RingraftClient } from '../../../../client/direct/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { CopyMeter } from '../../parts/copy-meter.js';
 import { leavingGauge, problemPrinter } from '../../parts/drain-progress.js';
 import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
 /** Returns false after Ctrl-C. */
-async function untilDrained(context: Context, client: RingraftClient, id: string, timeoutMs: number | undefined) {
+async function untilDrained(
+  context: Context,
+  client: RingraftClient,
+  id: string,
+  timeoutMs: number | undefined,
+  meter: CopyMeter,
+) {
   const gauge = leavingGauge(context, `draining ${id}`);
   const tell = problemPrinter(context);
   const look = async (): Promise<boolean> => {
@@ -20,7 +27,8 @@ async function untilDrained(context: Context, client: RingraftClient, id: string
     if (node === undefined) return true;
     if (node.condition === 'up') throw new RingraftError('CONFLICT', `${id} is up again: somebody recommissioned it`);
     tell(view.problems);
-    gauge.look(node);
+    await meter.look(view, node.condition === 'drained');
+    gauge.look(node, meter.note);
     return node.condition === 'drained';
   };
   const unmet = () => `node ${id} holds replicas still; they go on being moved away`;
@@ -48,13 +56,19 @@ export const drain: Command = {
       await report(context, { node, epoch }, `${node} is being drained (epoch ${epoch}); --wait stays until it is`);
       return exitCodes.ok;
     }
-    if (!(await untilDrained(context, client, node, wait.timeoutMs))) {
+    const meter = new CopyMeter(context, client);
+    if (!(await untilDrained(context, client, node, wait.timeoutMs, meter))) {
       io.err.write(
         `the order stays in force: ${node} goes on draining; \`kvctl node recommission ${node}\` ends that\n`,
       );
       return exitCodes.interrupted;
     }
-    await report(context, { node, epoch, condition: 'drained' }, `${node} is drained: it may be stopped now`);
+    meter.printTotals();
+    await report(
+      context,
+      { node, epoch, condition: 'drained', ...meter.result },
+      `${node} is drained: it may be stopped now`,
+    );
     return exitCodes.ok;
   },
 };

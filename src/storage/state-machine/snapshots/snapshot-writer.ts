@@ -1,0 +1,121 @@
+/**
+ * Writes the pairs of a snapshot into the engine, with the records that are derived from them. The engine writes one
+ * batch while the next one is being built.
+ *
+ * Invariant: the shard's position is written by `commit` alone, in a synced batch that also deletes the intent record.
+ * Until then the shard has no state, whatever else the engine holds.
+ */
+import { firstFeatureLevel, type Pacer, RingraftError, type ShardId } from '../../../base/index.js';
+import type { Engine, EngineBatch } from '../../engine/index.js';
+import type { KnownIndexes } from '../indexes/known-indexes.js';
+import { encodeShardIndexes } from '../indexes/shard-indexes.js';
+import { indexEntryOf } from '../records/index-entries.js';
+import {
+  bucketOfDataKey,
+  expiryKey,
+  indexValue,
+  isDataKey,
+  SystemKind,
+  systemKey,
+  transientIndexKeyOf,
+} from '../records/keys.js';
+import { isEnough, writeBatch } from '../records/ranges.js';
+import { decodeValue } from '../records/stored-values.js';
+import { endedAtMs, isRemoved } from '../records/versions.js';
+import { decodePosition } from '../shards/shard-records.js';
+import type { SnapshotParser } from './snapshot-parser.js';
+
+/** The bytes that are parsed between two chances to pause. */
+const sliceBytes = 16 * 1024;
+
+/** Passes bytes to a parser in slices, with a chance to pause after each. */
+export async function parseInSlices(parser: SnapshotParser, bytes: Buffer, work: Pacer): Promise<void> {
+  for (let at = 0; at < bytes.length; at += sliceBytes) {
+    parser.add(bytes.subarray(at, at + sliceBytes));
+    await work.rest();
+  }
+}
+
+/**
+ * Puts a pair of the snapshot into the batch, with its derived records: the ordered index entry and the expiry hint.
+ */
+export function putPair(batch: EngineBatch, key: Buffer, value: Buffer, featureLevel: number): void {
+  batch.put(key, value);
+  if (!isDataKey(key)) return;
+  batch.put(transientIndexKeyOf(key), indexEntryOf(value, featureLevel));
+  const stored = decodeValue(value);
+  // For a removed key with history the hint is due at once. The leader then determines when the history expires.
+  const expiresAtMs = isRemoved(stored) ? endedAtMs(stored) : stored.expiresAtMs;
+  if (expiresAtMs > 0) batch.put(expiryKey(expiresAtMs, key), indexValue);
+}
+
+export class SnapshotWriter {
+  private readonly indexes: KnownIndexes;
+  private readonly positionKey: Buffer;
+  private position: Buffer | undefined;
+  /** Taken from the position record, which precedes the data in the snapshot. */
+  private featureLevel = firstFeatureLevel;
+  private batch: EngineBatch;
+  private batchBytes = 0;
+  private writing: Promise<void> = Promise.resolve();
+
+  constructor(
+    private readonly engine: Engine,
+    private readonly shardId: ShardId,
+    indexes: KnownIndexes,
+  ) {
+    this.indexes = indexes.now();
+    this.positionKey = systemKey(shardId, SystemKind.Position);
+    this.batch = engine.batch();
+  }
+
+  /** Hot path. */
+  put(key: Buffer, value: Buffer): void {
+    const isData = isDataKey(key);
+    if (!isData && key.equals(this.positionKey)) {
+      this.position = Buffer.from(value);
+      this.featureLevel = decodePosition(this.shardId, value).featureLevel;
+      return;
+    }
+    putPair(this.batch, key, value, this.featureLevel);
+    this.batchBytes += key.length + value.length;
+    if (!isData || this.indexes.of(bucketOfDataKey(key)).length === 0) return;
+    for (const [name, record] of this.indexes.entriesOf(key, value)) {
+      this.batch.put(Buffer.from(name, 'latin1'), record);
+      this.batchBytes += name.length + record.length;
+    }
+  }
+
+  /** Starts to write the batch if it is large enough. Rejects if the batch before it has failed. */
+  async writeIfFull(): Promise<void> {
+    if (!isEnough(this.batch, this.batchBytes)) return;
+    await this.writing;
+    this.writing = writeBatch(this.batch, false);
+    // The next call reports a failure.
+    this.writing.catch(() => {});
+    this.batch = this.engine.batch();
+    this.batchBytes = 0;
+  }
+
+  /** Resolves once no batch is being written. */
+  untilWritten(): Promise<void> {
+    return this.writing;
+  }
+
+  /** Throws CORRUPT if the snapshot had no position. */
+  checkPosition(): Buffer {
+    if (this.position === undefined) throw new RingraftError('CORRUPT', 'the staged snapshot has no position');
+    return this.position;
+  }
+
+  /** Durably makes the pairs the shard's state. */
+  async commit(): Promise<void> {
+    const { batch, shardId } = this;
+    await this.writing;
+    batch.put(this.positionKey, this.checkPosition());
+    const built = Array.from(this.indexes.all(), (index) => ({ index, upTo: undefined }));
+    if (built.length > 0) batch.put(systemKey(shardId, SystemKind.FieldIndexes), encodeShardIndexes(built));
+    batch.delete(systemKey(shardId, SystemKind.Installing));
+    await writeBatch(batch, true);
+  }
+}

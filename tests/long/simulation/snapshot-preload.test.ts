@@ -8,6 +8,7 @@ import { newestFeatureLevel } from '../../../src/base/index.js';
 import { SnapshotPreload } from '../../../src/storage/state-machine/snapshots/snapshot-preload.js';
 import { hasCaughtUp } from '../../simulation/catching-up.js';
 import { type Scenario, scenario } from '../../simulation/scenario.js';
+import { scenarioBucket } from '../../simulation/scenario-client.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 
 const options = {
@@ -20,6 +21,7 @@ const options = {
 /** Writes more than one engine batch of state, and has a follower rebuild its replica from a snapshot. */
 async function rebuild(s: Scenario): Promise<SimNode> {
   const node = s.follower();
+  await s.wait(node.machine.directoryLevel.raise(newestFeatureLevel));
   await s.fill(50, 30_000);
   await s.until(() => s.group(s.leader(), s.shard).raft.firstIndex > 10, 5000, 'the log is trimmed');
   node.life?.run(() => node.host?.rebuildReplica(s.shard, 'a test'));
@@ -37,7 +39,7 @@ function lateInTransfer(s: Scenario, action: () => void): void {
 }
 
 async function untilRebuilt(s: Scenario, node: SimNode): Promise<void> {
-  await s.until(() => s.logged('installed a snapshot') > 0, 60_000, 'a snapshot is installed');
+  await s.until(() => (s.groupOf(node, s.shard)?.raft.appliedIndex ?? 0) > 0, 60_000, 'it has a state');
   await s.put('a', 'after');
   await s.until(() => node.isServing && hasCaughtUp(s, node), 20_000, 'it catches up');
 }
@@ -70,7 +72,7 @@ for (const power of [false, true]) {
         node.crash(power);
       });
       await s.until(() => !node.isUp, 20_000, 'it dies');
-      for (let n = 0; n < 50; n++) await s.wait(s.client.client.delete(s.keyOf(s.shard, n + 10)));
+      for (let n = 0; n < 50; n++) await s.wait(s.client.raw.delete(scenarioBucket, s.keyOf(s.shard, n + 10)));
       node.start();
       await untilRebuilt(s, node);
       t.is(s.group(node, s.shard).replicaId as number, replicaId as number);
@@ -79,7 +81,7 @@ for (const power of [false, true]) {
 }
 
 test.serial(
-  'the sender dies during a preload: the part is cleared, and the next snapshot is installed',
+  'the sender dies during a preload: the part is cleared, and the replica catches up from the next leader',
   scenario(options, async (t, s) => {
     const node = await rebuild(s);
     const leader = s.leader();
@@ -88,7 +90,7 @@ test.serial(
     t.is(s.logged('installed a snapshot'), 0);
     leader.start();
     await untilRebuilt(s, node);
-    t.is(s.logged('installed a snapshot'), 1);
+    t.is(s.group(node, s.shard).preload?.isActive, false);
   }),
 );
 

@@ -65,6 +65,9 @@ for (const power of [false, true]) {
   test.serial(
     `a replica that ${power ? 'loses power' : 'is killed'} during a preload keeps its id, and gets none of the keys deleted since`,
     scenario(options, async (t, s) => {
+      // These keys are not in the client's history, which has no deletes.
+      const doomed = Array.from({ length: 20 }, (_, at) => s.keyOf(s.shard, 100 + at));
+      for (const key of doomed) await s.wait(s.client.raw.put(scenarioBucket, key, 'doomed'));
       const node = await rebuild(s);
       let replicaId: number | undefined;
       lateInTransfer(s, () => {
@@ -72,7 +75,7 @@ for (const power of [false, true]) {
         node.crash(power);
       });
       await s.until(() => !node.isUp, 20_000, 'it dies');
-      for (let n = 0; n < 50; n++) await s.wait(s.client.raw.delete(scenarioBucket, s.keyOf(s.shard, n + 10)));
+      for (const key of doomed) await s.wait(s.client.raw.delete(scenarioBucket, key));
       node.start();
       await untilRebuilt(s, node);
       t.is(s.group(node, s.shard).replicaId as number, replicaId as number);

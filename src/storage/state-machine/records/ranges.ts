@@ -27,7 +27,7 @@ const mutationsPerBatch = 2048;
 const bytesPerBatch = 1024 * 1024;
 
 /** Whether a batch of long-running work is large enough to be written. */
-export const isEnough = ({ size }: EngineBatch, bytes: number): boolean =>
+export const isEnough = ({ size }: Pick<EngineBatch, 'size'>, bytes: number): boolean =>
   size >= mutationsPerBatch || bytes >= bytesPerBatch;
 
 export const writeBatch = (batch: EngineBatch, sync: boolean): Promise<void> =>

@@ -42,7 +42,7 @@ import { decodeDroppedBuckets, decodeKeptArc, decodePosition } from '../shards/s
 import { clearShard } from './snapshot-install.js';
 import { SnapshotParser } from './snapshot-parser.js';
 import { openSnapshotSource, type SnapshotSource } from './snapshot-source.js';
-import { putPair } from './snapshot-writer.js';
+import { putDerived } from './snapshot-writer.js';
 
 const chunkBytes = 256 * 1024;
 
@@ -151,7 +151,10 @@ async function copyShard(
       }
       const batch = to.batch();
       parser.add(chunk);
-      for (const pair of pairs.splice(0)) putPair(batch, ...pair, featureLevel);
+      for (const [key, value] of pairs.splice(0)) {
+        batch.put(key, value);
+        if (isDataKey(key)) putDerived(batch, key, value, featureLevel);
+      }
       await writeBatch(batch, false);
     }
     parser.end(shardId);

@@ -100,10 +100,10 @@ async function replace(parts: InstallParts, path: string): Promise<void> {
   const parser = new SnapshotParser((key, value) => writer.put(key, value));
   for await (const piece of bytes) {
     await parseInSlices(parser, piece, work);
-    await writer.writeIfFull();
+    await writer.writeIfFull(work);
   }
   parser.end(shardId);
-  await writer.commit();
+  await writer.commit(work);
   await files.remove(path);
 }
 

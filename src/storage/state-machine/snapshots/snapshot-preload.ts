@@ -64,7 +64,7 @@ export class SnapshotPreload {
     return this.inTurn(async () => {
       this.checkLoading();
       await parseInSlices(this.parser, bytes, work);
-      await this.orFail(this.writer.writeIfFull());
+      await this.orFail(this.writer.writeIfFull(work));
     });
   }
 
@@ -76,11 +76,11 @@ export class SnapshotPreload {
   }
 
   /** Durably makes the snapshot the shard's state. The caller must load it, because the `ShardState` is obsolete. */
-  async commit(expected: SnapshotMetadata): Promise<void> {
+  async commit(expected: SnapshotMetadata, work: Pacer): Promise<void> {
     this.verify(expected);
     this.state = 'committing';
     await this.inTurn(async () => {
-      await this.writer.commit();
+      await this.writer.commit(work);
       this.parts.shard.isApplying = false;
       this.end();
     });

@@ -6,7 +6,7 @@
  * Until then the shard has no state, whatever else the engine holds.
  */
 import { firstFeatureLevel, type Pacer, RingraftError, type ShardId } from '../../../base/index.js';
-import type { Engine, EngineBatch } from '../../engine/index.js';
+import type { Engine, EngineBatch, EnginePair } from '../../engine/index.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
 import { indexEntryOf } from '../records/index-entries.js';
@@ -25,8 +25,9 @@ import { endedAtMs, isRemoved } from '../records/versions.js';
 import { decodePosition } from '../shards/shard-records.js';
 import type { SnapshotParser } from './snapshot-parser.js';
 
-/** The bytes that are parsed between two chances to pause. */
+/** The bytes that are parsed, and the pairs whose records are derived, between two chances to pause. */
 const sliceBytes = 16 * 1024;
+const slicePairs = 64;
 
 /** Passes bytes to a parser in slices, with a chance to pause after each. */
 export async function parseInSlices(parser: SnapshotParser, bytes: Buffer, work: Pacer): Promise<void> {
@@ -36,12 +37,8 @@ export async function parseInSlices(parser: SnapshotParser, bytes: Buffer, work:
   }
 }
 
-/**
- * Puts a pair of the snapshot into the batch, with its derived records: the ordered index entry and the expiry hint.
- */
-export function putPair(batch: EngineBatch, key: Buffer, value: Buffer, featureLevel: number): void {
-  batch.put(key, value);
-  if (!isDataKey(key)) return;
+/** Puts the records that are derived from a data pair: the ordered index entry and the expiry hint. */
+export function putDerived(batch: EngineBatch, key: Buffer, value: Buffer, featureLevel: number): void {
   batch.put(transientIndexKeyOf(key), indexEntryOf(value, featureLevel));
   const stored = decodeValue(value);
   // For a removed key with history the hint is due at once. The leader then determines when the history expires.
@@ -57,6 +54,8 @@ export class SnapshotWriter {
   private featureLevel = firstFeatureLevel;
   private batch: EngineBatch;
   private batchBytes = 0;
+  /** The data pairs of the batch whose derived records are not in it yet. */
+  private readonly underived: EnginePair[] = [];
   private writing: Promise<void> = Promise.resolve();
 
   constructor(
@@ -69,7 +68,7 @@ export class SnapshotWriter {
     this.batch = engine.batch();
   }
 
-  /** Hot path. */
+  /** The buffers must not change until the batch is written. Hot path. */
   put(key: Buffer, value: Buffer): void {
     const isData = isDataKey(key);
     if (!isData && key.equals(this.positionKey)) {
@@ -77,18 +76,30 @@ export class SnapshotWriter {
       this.featureLevel = decodePosition(this.shardId, value).featureLevel;
       return;
     }
-    putPair(this.batch, key, value, this.featureLevel);
+    this.batch.put(key, value);
     this.batchBytes += key.length + value.length;
-    if (!isData || this.indexes.of(bucketOfDataKey(key)).length === 0) return;
-    for (const [name, record] of this.indexes.entriesOf(key, value)) {
-      this.batch.put(Buffer.from(name, 'latin1'), record);
-      this.batchBytes += name.length + record.length;
+    if (isData) this.underived.push([key, value]);
+  }
+
+  /**
+   * Adds the derived records after all the pairs of the batch. The pairs are sorted, and the engine inserts a sorted run
+   * much faster than one that is interleaved with other keys.
+   */
+  private async derive(work: Pacer): Promise<void> {
+    let pairs = 0;
+    for (const [key, value] of this.underived.splice(0)) {
+      if (++pairs % slicePairs === 0) await work.rest();
+      putDerived(this.batch, key, value, this.featureLevel);
+      if (this.indexes.of(bucketOfDataKey(key)).length === 0) continue;
+      for (const [name, record] of this.indexes.entriesOf(key, value))
+        this.batch.put(Buffer.from(name, 'latin1'), record);
     }
   }
 
   /** Starts to write the batch if it is large enough. Rejects if the batch before it has failed. */
-  async writeIfFull(): Promise<void> {
-    if (!isEnough(this.batch, this.batchBytes)) return;
+  async writeIfFull(work: Pacer): Promise<void> {
+    if (!isEnough({ size: this.batch.size + this.underived.length }, this.batchBytes)) return;
+    await this.derive(work);
     await this.writing;
     this.writing = writeBatch(this.batch, false);
     // The next call reports a failure.
@@ -109,8 +120,9 @@ export class SnapshotWriter {
   }
 
   /** Durably makes the pairs the shard's state. */
-  async commit(): Promise<void> {
+  async commit(work: Pacer): Promise<void> {
     const { batch, shardId } = this;
+    await this.derive(work);
     await this.writing;
     batch.put(this.positionKey, this.checkPosition());
     const built = Array.from(this.indexes.all(), (index) => ({ index, upTo: undefined }));

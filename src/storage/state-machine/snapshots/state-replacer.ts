@@ -130,7 +130,7 @@ export class StateReplacer {
   /** See `installSnapshot` and `SnapshotPreload.commit`. The shard must not apply anything meanwhile. */
   async install(shard: ShardState, snapshot: ReceivedSnapshot, expected: SnapshotMetadata): Promise<void> {
     if (typeof snapshot !== 'string') {
-      await snapshot.commit(expected);
+      await snapshot.commit(expected, this.pacer());
       await this.parts.buckets.find();
       return;
     }

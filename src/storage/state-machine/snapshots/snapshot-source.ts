@@ -43,10 +43,10 @@ export type SnapshotSource = {
 
 /**
  * Reads are large, because each read and each check waits for a pool thread. During compactions that wait is longer
- * than the read.
+ * than the read. They are no larger, because the engine hands a read to JavaScript in one piece, during which clients wait.
  */
 const pairsPerRead = 1024;
-const usualReadAhead = { readAheadBytes: 256 * 1024 };
+const usualReadAhead = { readAheadBytes: 128 * 1024 };
 
 function encodeHeader(position: ShardPosition): Buffer {
   const text = JSON.stringify({

@@ -31,6 +31,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { FirstStart } from '../../storage/state-machine/index.js';
 import { FoundingStates } from './founding-states.js';
+import { shardOverflow } from './map-size.js';
 
 const askEveryMs = 100;
 const firstLogMs = 3000;
@@ -54,14 +55,17 @@ export type BootstrapParts = {
 
 /**
  * Resolves with the map to start from, waiting as long as it takes to be certain. Rejects with CLOSED if `stopping` is
- * aborted.
+ * aborted, and with CONFIG if a new cluster would have more shards than the NATS server's `max_payload` allows.
  */
 export async function decideBeginning(parts: BootstrapParts): Promise<BootstrapResult> {
   const { reached, founding } = parts;
   if (reached !== 'none') return { map: founding, mayFound: reached === 'begun' };
   const inquiry = new ClusterDiscovery(parts);
   try {
-    return await inquiry.run();
+    const beginning = await inquiry.run();
+    const overflow = beginning.mayFound ? shardOverflow(founding.shards.length, parts.bus.maxPayloadBytes) : undefined;
+    if (overflow === undefined) return beginning;
+    throw new RingraftError('CONFIG', `${overflow.message}: raise it, or configure fewer shards`);
   } finally {
     inquiry.close();
   }

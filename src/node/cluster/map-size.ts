@@ -79,10 +79,10 @@ function bytesToLeave({ branches = [] }: ClusterMap, kind: ChangeKind, addedByte
 
 const eventualShards = ({ shards, settings }: ClusterMap): number => Math.max(shards.length, settings.minShards ?? 0);
 
-function shardOverflow(map: ClusterMap, next: ClusterMap, maxPayloadBytes: number): RingraftError | undefined {
-  const shards = eventualShards(next);
+/** Returns TOO_LARGE if a cluster with this many shards needs larger messages. */
+export function shardOverflow(shards: number, maxPayloadBytes: number): RingraftError | undefined {
   const neededBytes = (shards * tokenBytesPerShard) / maxTokenShare;
-  if (neededBytes <= maxPayloadBytes || shards <= eventualShards(map)) return undefined;
+  if (neededBytes <= maxPayloadBytes) return undefined;
   const message = `watches of ${shards} shards need a max_payload of ${neededBytes} bytes, and this NATS server has ${maxPayloadBytes}`;
   return new RingraftError('TOO_LARGE', message, { fields: { bytes: neededBytes, limitBytes: maxPayloadBytes } });
 }
@@ -99,7 +99,8 @@ export function mapOverflow(
   if (draft === undefined || !growing.has(draft.kind)) return undefined;
   const next = applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
   const hasParts = supports(levelOf(map), 'largeMaps');
-  const ofShards = hasParts ? shardOverflow(map, next, maxPayloadBytes) : undefined;
+  const shards = eventualShards(next);
+  const ofShards = hasParts && shards > eventualShards(map) ? shardOverflow(shards, maxPayloadBytes) : undefined;
   if (ofShards !== undefined) return ofShards;
   const maxBytes = hasParts ? Math.max(maxPayloadBytes, maxMapBytes) : maxPayloadBytes;
   const bytes = eventualBytes(next);

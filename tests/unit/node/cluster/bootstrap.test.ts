@@ -213,3 +213,15 @@ test('a cluster bootstrapped with a leaderless bucket starts at the feature leve
   const message = /buckets: founded with carts \(1, siblings\), the configuration says carts \(1\)/;
   t.throws(() => checkConfiguration(found('consistent'), found('leaderless')), { code: 'CONFIG', message });
 });
+
+test('no cluster is bootstrapped with more shards than max_payload allows, but one that has them starts', async (t) => {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock, { maxPayloadBytes: 32_768 });
+  const begin = (shards: number, reached: BootstrapParts['reached'] = 'none') => {
+    const founding = aMap(shards, [n1], { epoch: 0 });
+    return clock.until(decideBeginning({ bus, clock, logger: silentLogger, nodeId: n1, reached, founding }));
+  };
+  t.true((await begin(512)).mayFound);
+  await t.throwsAsync(begin(513), { code: 'CONFIG', message: /513 shards need a max_payload of 32832 bytes/ });
+  t.false((await begin(513, 'done')).mayFound);
+});

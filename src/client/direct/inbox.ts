@@ -8,7 +8,7 @@ import { inParts, isPart, PartJoiner } from '../../protocol/wire/index.js';
 
 type Waiting = {
   readonly subject: string;
-  readonly timer: Timer;
+  timer: Timer;
   /** The `happened` to report if the request gets no response. */
   readonly happened: Happened;
   readonly resolve: (message: BusMessage) => void;
@@ -30,6 +30,10 @@ const letterR = 0x72;
 export const streamWords = (stream: string, subject: string): string =>
   `; only the JetStream stream ${stream} answers: take ${subject} out of its subjects`;
 
+/** The message of a timeout after the response had begun to arrive. */
+export const missingPartsWords = (subject: string, timeoutMs: number): string =>
+  `only some parts of the answer on ${subject} arrived within ${Math.round(timeoutMs)} ms. It is larger than max_payload: allow more time, and let NATS pass several responses to one request (allow_responses, response_type)`;
+
 /** Whether the error is the NATS "no responders" status. */
 export const isNoResponders = (error: unknown): boolean =>
   error instanceof RingraftError && error.code === 'UNREACHABLE' && error.fields.noResponders === true;
@@ -40,6 +44,8 @@ export class Inbox {
   private readonly subscription: BusSubscription;
   private readonly waiting = new Map<string, Waiting>();
   private nextRequest = 0;
+  /** When a part of any response last arrived. Other responses may be queued behind the rest of that one. */
+  private lastPartMs = Number.NEGATIVE_INFINITY;
   private onResults: (token: string, message: BusMessage) => void = () => {};
   private closed = false;
 
@@ -71,6 +77,8 @@ export class Inbox {
       this.onResults(subject.slice(this.tokenAt), message);
       return;
     }
+    const isParted = isPart(message.payload);
+    if (isParted) this.lastPartMs = this.clock.nowMs();
     const waiting = this.waiting.get(subject);
     if (waiting === undefined) return;
     const stream = streamIn(message.payload);
@@ -79,7 +87,7 @@ export class Inbox {
       waiting.stream = stream;
       return;
     }
-    if (isPart(message.payload)) waiting.parts ??= new PartJoiner();
+    if (isParted) waiting.parts ??= new PartJoiner();
     const payload = waiting.parts === undefined ? message.payload : waiting.parts.take(message.payload);
     if (payload === undefined) return;
     this.waiting.delete(subject);
@@ -117,6 +125,7 @@ export class Inbox {
    * CLOSED if the client is closed.
    * - `isOrder`: the request changes state, so without a response its outcome is unknown.
    * - `copyIntervalMs`: the request is resent at this interval, and the first response wins.
+   * - `maxMs`: `timeoutMs` starts again whenever a part arrives, up to this time in all. No copies are sent meanwhile.
    */
   request(
     subject: string,
@@ -124,6 +133,7 @@ export class Inbox {
     timeoutMs: number,
     isOrder = false,
     copyIntervalMs?: number,
+    maxMs = timeoutMs,
   ): Promise<BusMessage> {
     const happened = isOrder ? 'unknown' : 'no';
     return new Promise((resolve, reject) => {
@@ -138,14 +148,26 @@ export class Inbox {
         return;
       }
       const replyTo = this.subjectOf(`r${this.nextRequest++}`);
-      const timer = this.clock.after(Math.max(0, timeoutMs), () => {
+      const sentMs = this.clock.nowMs();
+      let dueMs = sentMs + timeoutMs;
+      const expire = (): void => {
+        const laterMs = Math.min(this.lastPartMs + timeoutMs, sentMs + maxMs);
+        if (laterMs > dueMs) {
+          dueMs = laterMs;
+          waiting.timer = this.clock.after(Math.max(0, dueMs - this.clock.nowMs()), expire);
+          return;
+        }
         this.waiting.delete(replyTo);
         const { stream } = waiting;
+        const isIncomplete = waiting.parts !== undefined;
         const also = stream === undefined ? '' : streamWords(stream, subject);
-        const message = `no answer on ${subject} within ${Math.round(timeoutMs)} ms${also}`;
-        const fields = { subject, ...(stream === undefined ? {} : { stream }) };
+        const message = isIncomplete
+          ? missingPartsWords(subject, timeoutMs)
+          : `no answer on ${subject} within ${Math.round(timeoutMs)} ms${also}`;
+        const fields = { subject, ...(stream === undefined ? {} : { stream }), ...(isIncomplete && { isIncomplete }) };
         reject(new RingraftError('TIMEOUT', message, { happened, fields }));
-      });
+      };
+      const timer = this.clock.after(Math.max(0, timeoutMs), expire);
       const waiting: Waiting = { subject, timer, happened, resolve, reject, stream: undefined, parts: undefined };
       this.waiting.set(replyTo, waiting);
       const send = (): void => {
@@ -153,12 +175,15 @@ export class Inbox {
         try {
           for (const part of Buffer.isBuffer(payload) ? [payload] : payload)
             this.bus.publish('client', subject, part, { replyTo });
-          if (copyIntervalMs !== undefined) this.clock.after(copyIntervalMs, send);
+          if (copyIntervalMs !== undefined) this.clock.after(copyIntervalMs, sendCopy);
         } catch (error) {
           this.waiting.delete(replyTo);
-          timer.cancel();
+          waiting.timer.cancel();
           reject(error);
         }
+      };
+      const sendCopy = (): void => {
+        if (this.lastPartMs < sentMs - timeoutMs) send();
       };
       send();
     });

@@ -11,7 +11,7 @@ import {
 } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { type ClusterMapAnswer, type ErrorBody, mapSubject } from '../../protocol/wire/index.js';
-import { type Inbox, isNoResponders, streamWords } from './inbox.js';
+import { type Inbox, isNoResponders, missingPartsWords, streamWords } from './inbox.js';
 
 /** The first timeout is short because NATS delivers the request to one node of many, which may be unreachable. */
 const attemptTimeout = new Backoff(250, 1000);
@@ -71,6 +71,7 @@ export class MapSource {
     // The JetStream stream that captured the request, if any. It is kept over all attempts, since the last one can time
     // out before the stream acknowledges it.
     let stream: unknown;
+    let isIncomplete = false;
     for (let retries = 0, noResponders = 0; ; retries++) {
       const leftMs = deadlineMs - this.clock.nowMs();
       try {
@@ -82,6 +83,7 @@ export class MapSource {
             Math.min(attemptTimeout.delayMs(retries), leftMs),
             false,
             copies,
+            leftMs,
           ),
         );
         this.fetchedAtMs = this.clock.nowMs();
@@ -90,9 +92,10 @@ export class MapSource {
       } catch (error) {
         if (isNoResponders(error)) noResponders++;
         if (isRingraftError(error)) stream ??= error.fields.stream;
+        isIncomplete ||= isRingraftError(error) && error.fields.isIncomplete === true;
         const isOver = this.clock.nowMs() + pauseMs >= deadlineMs;
         if (noResponders >= noResponderAttempts || isOver || !isWorthRepeating(error)) {
-          throw explain(error, this.cluster, timeoutMs, stream);
+          throw explain(error, this.cluster, timeoutMs, stream, isIncomplete);
         }
         await pause(this.clock, pauseMs);
       }
@@ -104,10 +107,12 @@ const isWorthRepeating = (error: unknown): boolean =>
   isNoResponders(error) ||
   ['TIMEOUT', 'BUSY', 'NO_LEADER', 'NOT_LEADER'].some((code) => isRingraftError(error, code as ErrorCode));
 
-function explain(error: unknown, cluster: string, timeoutMs: number, stream: unknown): unknown {
+function explain(error: unknown, cluster: string, timeoutMs: number, stream: unknown, isIncomplete: boolean): unknown {
   const subject = mapSubject(cluster);
   const isSilence = isNoResponders(error) || (isRingraftError(error, 'TIMEOUT') && error.fields.subject === subject);
   if (!isSilence) return error;
+  if (isIncomplete && !isNoResponders(error))
+    return new RingraftError('TIMEOUT', missingPartsWords(subject, timeoutMs), { cause: error, fields: { subject } });
   const what = isNoResponders(error) ? 'nobody listens on' : `within ${Math.round(timeoutMs)} ms nobody answered on`;
   const also = typeof stream === 'string' ? streamWords(stream, subject) : '';
   const message = `no node of cluster ${cluster} is there: ${what} ${subject}${also}`;

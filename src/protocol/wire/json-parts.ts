@@ -14,6 +14,8 @@ import { createHash } from 'node:crypto';
 export const maxPartedBytes = 16 * 1024 * 1024;
 /** A receiver keeps at most this many incomplete messages, of `maxPartedBytes` in all. */
 const maxIncomplete = 16;
+/** Far more than the largest message needs at the smallest `max_payload`. */
+const maxParts = 4096;
 
 type Part = { readonly id: string; readonly index: number; readonly count: number; readonly data: string };
 
@@ -47,7 +49,7 @@ function partIn(payload: Buffer): Part | undefined {
     const { part } = JSON.parse(payload.toString()) as { readonly part: Part };
     const { index, count, data } = part;
     const isNumbered = Number.isInteger(index) && Number.isInteger(count) && index >= 0 && index < count;
-    return isNumbered && typeof data === 'string' && data.length > 0 ? part : undefined;
+    return isNumbered && count <= maxParts && typeof data === 'string' && data.length > 0 ? part : undefined;
   } catch {
     return undefined;
   }

@@ -1,8 +1,10 @@
-/** Goal: a request for the cluster map that only a JetStream stream answers fails with the stream's name. Method: scripted attempts. */
+/** Goal: a request for the cluster map outlasts a slow response, and otherwise says what went wrong. Method: scripted responses. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { Inbox } from '../../../../src/client/direct/inbox.js';
+import { Inbox } from '../../../../src/client/direct/inbox.js';
 import { MapSource } from '../../../../src/client/direct/map-source.js';
+import { encodeAnswer, mapSubject } from '../../../../src/protocol/wire/index.js';
+import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 test('the stream is named also when the last attempt ended before its acknowledgement came', async (t) => {
@@ -19,4 +21,45 @@ test('the stream is named also when the last attempt ended before its acknowledg
     message: /JetStream stream AUDIT answers/,
   });
   t.true(attempts > 1);
+});
+
+/** A node whose map takes 20 parts, behind a link that carries one part in `partMs`. */
+function largeMapSource(partMs: number, maxResponses = Number.POSITIVE_INFINITY) {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock, { maxPayloadBytes: 1000 });
+  const answer = { map: { cluster: 'x'.repeat(10_000), shards: [], buckets: [] }, leaders: [] };
+  let freeMs = 0;
+  bus.subscribe('client', mapSubject('test'), ({ replyTo = '' }) => {
+    for (const part of encodeAnswer(answer, bus.maxPayloadBytes, '').slice(0, maxResponses)) {
+      freeMs = Math.max(freeMs, clock.nowMs()) + partMs;
+      clock.after(freeMs - clock.nowMs(), () => bus.publish('client', replyTo, part));
+    }
+  });
+  const requests = (): number => bus.published.filter(({ subject }) => subject === mapSubject('test')).length;
+  return { clock, answer, requests, source: new MapSource('test', new Inbox(bus, clock), clock, () => {}) };
+}
+
+test('a map whose parts take longer than any attempt arrives, and is not requested again meanwhile', async (t) => {
+  for (const [partMs, expectedRequests] of [
+    [100, 1],
+    [300, 2],
+  ] as const) {
+    const { clock, answer, requests, source } = largeMapSource(partMs);
+    t.like(await clock.until(source.fetch(30_000)), answer);
+    t.is(requests(), expectedRequests);
+  }
+});
+
+test("parts that keep arriving do not extend the caller's timeout", async (t) => {
+  const { clock, source } = largeMapSource(100);
+  await t.throwsAsync(clock.until(source.fetch(1000)), { code: 'TIMEOUT', message: /only some parts/ });
+  t.is(clock.nowMs(), 1000);
+});
+
+test('if NATS lets only one response through, the error says so, and not that no node is there', async (t) => {
+  const { clock, source } = largeMapSource(1, 1);
+  await t.throwsAsync(clock.until(source.fetch(5000)), {
+    code: 'TIMEOUT',
+    message: /only some parts.*allow_responses/,
+  });
 });

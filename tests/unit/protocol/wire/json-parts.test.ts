@@ -36,6 +36,8 @@ test('incomplete messages are forgotten, oldest first', (t) => {
 
 test('a malformed part is passed on as it is, for its receiver to refuse', (t) => {
   const texts = ['', '{"part":{"id":"', '{"part":{"id":"a","index":2,"count":2,"data":"AA"}}', '{"part":{"id":"a"}}'];
+  // Such parts have no bytes to count against the limit, so their number must be bounded.
+  texts.push('{"part":{"id":"a","index":0,"count":1000000000,"data":"="}}');
   const payloads = texts.map((text) => Buffer.from(text));
   t.deepEqual(joined(payloads), payloads);
 });

@@ -177,7 +177,7 @@ export class Coordinator {
    * meanwhile. Its outcome is returned without an attempt, which would only delay the others.
    */
   private async inTurn(
-    { home }: RefusableTransaction,
+    transaction: RefusableTransaction,
     request: Identity | undefined,
     turns: Turns,
     timeoutMs: number,
@@ -188,7 +188,7 @@ export class Coordinator {
     try {
       const [turn, recalled] = await Promise.allSettled([
         turns.take(timeoutMs),
-        request && this.recall(home, request, timeoutMs),
+        request && this.recall(transaction, request, timeoutMs),
       ]);
       if (recalled.status === 'fulfilled' && recalled.value !== undefined) return recalled.value;
       const leftMs = deadlineMs - clock.nowMs();
@@ -200,9 +200,16 @@ export class Coordinator {
   }
 
   /** Returns the recorded outcome of a request, if it has one. The step itself never decides anything. */
-  private async recall(home: KeyName, request: Identity, timeoutMs: number): Promise<TransactionAnswer | undefined> {
+  private async recall(
+    transaction: RefusableTransaction,
+    request: Identity,
+    timeoutMs: number,
+  ): Promise<TransactionAnswer | undefined> {
+    const { home } = transaction;
     const step = { ...this.decisionOf(request), comparisons: [{ ...neverHolds(home), isNeeded: true }] };
-    const answer = answerIn(await this.parts.submit(stepOperation(home, step), timeoutMs));
+    const answer = answerIn(
+      await this.parts.submit(stepOperation(home, step, this.identityFor(transaction)), timeoutMs),
+    );
     return answer.status === TransactionStatus.Aborted || answer.status === TransactionStatus.Outdated
       ? undefined
       : answer;

@@ -295,6 +295,9 @@ t.test('kvctl describes a bucket to its application, and explains a bucket that 
   t.ok(own.size.keys > 0);
   t.same(own, { cluster: whole.cluster, bucket: whole.bucket, size: { ...whole.size, isCurrentOnly: true } });
   t.match(await as('app-till', 'bucket info sales'), { code: 0, stdout: /\nkeys +\d+\nsize .*current values/ });
+  await as('admin', 'bucket index sales receipt $.receipt --unique');
+  t.match(await as('app-till', 'bucket info sales'), { stdout: 'receipt over $.receipt, unique\n' });
+  await as('admin', 'bucket index sales receipt --drop');
   t.match(await as('app-till', 'bucket info carts'), { code: 7, stderr: '`kvctl count -b carts PREFIX`' });
   for (const line of ['get k -b stok', 'put k v -b stok', 'keys -b stok', 'watch -b stok', 'bucket info stok']) {
     const stderr = 'DENIED: bucket "stok" does not exist, or this login has no rights to it';

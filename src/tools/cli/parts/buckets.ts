@@ -31,7 +31,10 @@ export async function show(
   const { io, args, cluster } = context;
   const kind = bucket.merging === undefined ? 'led' : 'leaderless';
   const more = replicas === undefined ? [] : bucketReplicasLines(replicas, kind);
-  const indexLines = indexes?.map(indexLine) ?? (bucket.indexes ?? []).map(({ name, on }) => `${name} over ${on}`);
+  const shown = shownBucket(bucket);
+  const indexLines =
+    indexes?.map(indexLine) ??
+    (shown.indexes ?? []).map(({ name, on, unique }) => `${name} over ${on}${uniqueness(unique)}`);
   const rows = [
     ...bucketLines(bucket),
     ...(mirrorOf === undefined ? [] : [['mirror of', mirrorOf] as const]),
@@ -41,7 +44,6 @@ export async function show(
     ...more.map((line, at) => [at === 0 ? 'replicas' : '', line] as const),
   ];
   const lines = rows.map(([name, value]) => `${name.padEnd(13)}${value}\n`);
-  const shown = shownBucket(bucket);
   const data = {
     cluster,
     epoch,

@@ -32,6 +32,8 @@ import { LedShard } from './led-shard.js';
 
 /** The maximum number of concurrent comparisons. Each one pins an engine snapshot from when it began. */
 const maxAtOnce = 4;
+/** How long a periodic comparison waits for the digests that other leaders begin. They may follow without a gap. */
+const maxDelayMs = 12 * 3_600_000;
 const checkIntervalMs = 1000;
 /** The polling interval while a comparison is running or queued. */
 const busyCheckIntervalMs = 100;
@@ -82,7 +84,9 @@ export class Comparisons {
     // Digests share one rate, so several at once end no sooner, and each keeps old write buffers and table indexes in
     // memory. A periodic comparison therefore waits for the digests on this node, whichever leader began them.
     const ordered = waiting.filter(([, { isOrdered }]) => isOrdered);
-    const next = ordered.length > 0 || this.parts.store.digests.isBusy ? ordered : waiting.slice(0, 1);
+    const isOverdue = running.size === 0 && waiting.some(([, { dueMs }]) => nowMs - dueMs >= maxDelayMs);
+    const mustWait = this.parts.store.digests.isBusy && !isOverdue;
+    const next = ordered.length > 0 || mustWait ? ordered : waiting.slice(0, 1);
     for (const [, shard] of next.slice(0, Math.max(0, maxAtOnce - running.size))) shard.begin(nowMs);
     this.lookMs = nowMs + (running.size + waiting.length > 0 ? busyCheckIntervalMs : checkIntervalMs);
   }

@@ -166,8 +166,8 @@ export class Validator {
     const { kind, value } = operation;
     if (kind === OperationKind.Replay)
       return faultOfSize({ ...operation, value: replayedValueIn(value) ?? emptyBytes }, bucket, parts);
-    // `StepValidator` checks a transaction's values one by one, and `faultOfPage` those of a page. Restored values were accepted when they were first
-    // written.
+    // `StepValidator` checks a transaction's values one by one, and `faultOfPage` those of a page. Restored values
+    // were accepted when they were first written.
     if (isOfTransaction(operation) || kind >= OperationKind.Restore) {
       return (
         faultOfSize({ ...operation, value: emptyBytes }, bucket, parts) ??

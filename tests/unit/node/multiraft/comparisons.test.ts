@@ -21,8 +21,8 @@ test.before(initHash);
 const hourMs = 3_600_000;
 const arc = { start: 0, end: 1024 };
 
-/** With `isDamaged`, no digest is ever produced. */
-function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false } = {}) {
+/** With `isDamaged`, no digest is ever produced. With `isCrowded`, digests of other leaders are always running. */
+function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, isCrowded = false } = {}) {
   const clock = new VirtualClock();
   const digests = new Map<ShardId, KnownDigests>();
   /** For each shard, the times at which a digest entry was proposed. */
@@ -67,7 +67,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false } 
       digests: {
         of: (id: ShardId) => digests.get(id) ?? { newest: undefined, underWay: 0 },
         get isBusy() {
-          return atOnce > 0;
+          return isCrowded || atOnce > 0;
         },
       },
       damage: { reasonOf: () => undefined },
@@ -115,6 +115,15 @@ test('periodic comparisons that take long run one after another', async (t) => {
   const { times, run, most } = fixture(16, { digestMs: hourMs / 4 });
   await run(5 * hourMs, 10_000);
   t.is(times.size, 16);
+  t.is(most(), 1);
+});
+
+test("periodic comparisons wait 12 hours at most for other leaders' digests", async (t) => {
+  const { times, run, most } = fixture(4, { digestMs: hourMs / 2, isCrowded: true });
+  await run(12 * hourMs, 60_000);
+  t.is(times.size, 0);
+  await run(3 * hourMs, 60_000);
+  t.is(times.size, 4);
   t.is(most(), 1);
 });
 

@@ -4,6 +4,7 @@ import { getHeapStatistics } from 'node:v8';
 import { RingraftError } from '../../base/index.js';
 import { parseSize } from '../../base/text/index.js';
 import { availableMemoryVariable, type ClusterConfig } from '../../protocol/config/index.js';
+import { lowestCgroupLimit } from './cgroup-limit.js';
 import type { MachineMemory } from './memory-plan.js';
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -12,7 +13,15 @@ export type SystemMemory = {
   readonly machineBytes: number;
   /** The limit of the container or cgroup. Without one this is 0, undefined or huge, depending on the Node.js version. */
   readonly limitBytes: number | undefined;
+  /** The lowest limit of the cgroup and those above it. */
+  readonly lowestLimitBytes?: number;
 };
+
+const thisSystem = (): SystemMemory => ({
+  machineBytes: totalmem(),
+  limitBytes: process.constrainedMemory(),
+  lowestLimitBytes: lowestCgroupLimit(),
+});
 
 /** The rest of a machine is left to other nodes, to nats-server, and to the page cache, which holds the engine's files. */
 const shareOfMachine = 0.25;
@@ -31,9 +40,12 @@ function statedBytes(env: Environment): number | undefined {
 export function machineMemory(
   { processes }: Pick<ClusterConfig, 'processes'>,
   env: Environment,
-  { machineBytes, limitBytes }: SystemMemory = { machineBytes: totalmem(), limitBytes: process.constrainedMemory() },
+  system = thisSystem(),
 ): MachineMemory {
-  const maxBytes = Math.min(machineBytes, limitBytes || machineBytes);
+  const ownBytes = Math.min(system.machineBytes, system.limitBytes || system.machineBytes);
+  const maxBytes = Math.min(ownBytes, system.lowestLimitBytes ?? ownBytes);
+  // The limit of a cgroup further up is shared with other programs, as a machine is.
+  const machineBytes = maxBytes < ownBytes ? maxBytes : system.machineBytes;
   const availableBytes = statedBytes(env) ?? (maxBytes < machineBytes ? maxBytes : machineBytes * shareOfMachine);
   const nodes = processes === 'cores' ? availableParallelism() : processes;
   return {

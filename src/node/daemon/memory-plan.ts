@@ -123,7 +123,9 @@ function cachePlan(wantedBytes: number, machine: MachineMemory): Pick<MemoryPlan
 }
 
 function planWithoutLimit({ cacheBytes }: ClusterConfig['engine'], machine: MachineMemory): MemoryPlan {
-  const spareBytes = Math.max(0, machine.availableBytes - baseBytes);
+  // The bookkeeping of a cache takes up to a quarter of its size.
+  const leftBytes = machine.nodeBytes - 1.25 * (cacheBytes ?? 0);
+  const spareBytes = Math.max(0, Math.min(machine.availableBytes, leftBytes) - baseBytes);
   const grown = (minBytes: number, percent: number, maxBytes: number): number =>
     Math.min(maxBytes, minBytes + Math.floor((spareBytes * percent) / 100));
   const plan = { ...usual, ...cachePlan(cacheBytes ?? grown(defaultCacheBytes, 20, maxCacheBytes), machine) };

@@ -1,5 +1,6 @@
 /** Goal: whatever `engine.cacheBytes` says, a node starts, and plans no more memory than its machine and V8 can give. */
 import test from '#ava';
+import { lowestCgroupLimit } from '../../../../src/node/daemon/cgroup-limit.js';
 import { machineMemory } from '../../../../src/node/daemon/machine-memory.js';
 import { memoryPlan, withinDiskReserve } from '../../../../src/node/daemon/memory-plan.js';
 import { defaultCacheBytes } from '../../../../src/protocol/config/index.js';
@@ -62,6 +63,32 @@ test('defaults follow the limit of the container, or else a quarter of the machi
   t.deepEqual(sizesOn(1024, undefined), [16_384, 1024, 64]);
   t.deepEqual(sizesOn(64, 512 * mebibyte), [32]);
   t.deepEqual(sizesOn(2, undefined), [32]);
+});
+
+test('the limit of a cgroup further up is shared, so it counts as the size of the machine', (t) => {
+  const availableWith = (cgroups: string, files: Readonly<Record<string, string>>, limitBytes = 0): number => {
+    const read = (path: string) =>
+      path === '/proc/self/cgroup' ? cgroups : files[path.replace('/sys/fs/cgroup/', '')];
+    const lowestLimitBytes = lowestCgroupLimit((path) => read(path) ?? '');
+    const system = { machineBytes: 64 * gibibyte, limitBytes, lowestLimitBytes };
+    return machineMemory({ processes: 1 }, {}, system).availableBytes / gibibyte;
+  };
+  const [service, four] = ['0::/a.slice/kvd.service\n', `${4 * gibibyte}\n`];
+  t.is(availableWith('', {}), 16);
+  t.is(availableWith(service, { 'a.slice/memory.max': 'max\n' }), 16);
+  for (const file of ['memory.max', 'a.slice/memory.max', 'a.slice/memory.high'])
+    t.is(availableWith(service, { [file]: four, 'a.slice/kvd.service/memory.max': 'max\n' }), 1);
+  t.is(availableWith(service, { 'a.slice/memory.max': four }, 2 * gibibyte), 2);
+  t.is(availableWith(service, { 'a.slice/kvd.service/memory.max': four }, 4 * gibibyte), 4);
+  const [task, stat] = ['5:cpu:/\n4:memory:/ecs/task/kvd\n0::/\n', `cache 0\nhierarchical_memory_limit ${four}`];
+  for (const file of ['memory/memory.stat', 'memory/ecs/task/kvd/memory.stat'])
+    t.is(availableWith(task, { [file]: stat }, 2 ** 63), 1);
+  t.is(availableWith(task, { 'memory/memory.stat': stat }, 4 * gibibyte), 4);
+});
+
+test("the engine's sizes grow only with the memory that a configured cache leaves", (t) => {
+  t.is(planOf(gibibyte / 2, gibibyte).engine, undefined);
+  t.is(planOf(gibibyte, 64 * gibibyte).engine?.writeBufferBytes, 64 * mebibyte);
 });
 
 test('the environment may state the available memory, up to what there is', (t) => {

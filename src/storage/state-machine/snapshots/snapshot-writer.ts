@@ -7,6 +7,7 @@
  */
 import { firstFeatureLevel, type Pacer, RingraftError, type ShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair } from '../../engine/index.js';
+import { indexOfFieldKey } from '../indexes/field-keys.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
 import { indexEntryOf } from '../records/index-entries.js';
@@ -47,6 +48,7 @@ export function putDerived(batch: EngineBatch, key: Buffer, value: Buffer, featu
 }
 
 export class SnapshotWriter {
+  /** The indexes that get entries: those known at the start and not dropped since. Later ones are built afterwards. */
   private readonly indexes: KnownIndexes;
   private readonly positionKey: Buffer;
   private position: Buffer | undefined;
@@ -56,14 +58,16 @@ export class SnapshotWriter {
   private batchBytes = 0;
   /** The data pairs of the batch whose derived records are not in it yet. */
   private readonly underived: EnginePair[] = [];
+  /** The keys of the secondary index entries in the batch. */
+  private readonly entryKeys: Buffer[] = [];
   private writing: Promise<void> = Promise.resolve();
 
   constructor(
     private readonly engine: Engine,
     private readonly shardId: ShardId,
-    indexes: KnownIndexes,
+    private readonly known: KnownIndexes,
   ) {
-    this.indexes = indexes.now();
+    this.indexes = known.now();
     this.positionKey = systemKey(shardId, SystemKind.Position);
     this.batch = engine.batch();
   }
@@ -91,9 +95,24 @@ export class SnapshotWriter {
       if (++pairs % slicePairs === 0) await work.rest();
       putDerived(this.batch, key, value, this.featureLevel);
       if (this.indexes.of(bucketOfDataKey(key)).length === 0) continue;
-      for (const [name, record] of this.indexes.entriesOf(key, value))
-        this.batch.put(Buffer.from(name, 'latin1'), record);
+      for (const [name, record] of this.indexes.entriesOf(key, value)) {
+        const entryKey = Buffer.from(name, 'latin1');
+        this.batch.put(entryKey, record);
+        this.entryKeys.push(entryKey);
+      }
     }
+  }
+
+  /**
+   * Must be called in the turn that writes the batch. A dropped index is cleared only once, so an entry that is written
+   * after the drop would stay.
+   */
+  private leaveOutDropped(): void {
+    const entryKeys = this.entryKeys.splice(0);
+    const dropped = [...this.indexes.all()].filter((index) => !this.known.has(index));
+    if (dropped.length === 0) return;
+    for (const index of dropped) this.indexes.remove(index);
+    for (const key of entryKeys) if (!this.indexes.has(indexOfFieldKey(key))) this.batch.delete(key);
   }
 
   /** Starts to write the batch if it is large enough. Rejects if the batch before it has failed. */
@@ -101,6 +120,7 @@ export class SnapshotWriter {
     if (!isEnough({ size: this.batch.size + this.underived.length }, this.batchBytes)) return;
     await this.derive(work);
     await this.writing;
+    this.leaveOutDropped();
     this.writing = writeBatch(this.batch, false);
     // The next call reports a failure.
     this.writing.catch(() => {});
@@ -124,6 +144,7 @@ export class SnapshotWriter {
     const { batch, shardId } = this;
     await this.derive(work);
     await this.writing;
+    this.leaveOutDropped();
     batch.put(this.positionKey, this.checkPosition());
     const built = Array.from(this.indexes.all(), (index) => ({ index, upTo: undefined }));
     if (built.length > 0) batch.put(systemKey(shardId, SystemKind.FieldIndexes), encodeShardIndexes(built));

@@ -12,6 +12,7 @@ import {
   systemClock,
 } from '../../../../src/base/index.js';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
+import type { SnapshotPreload } from '../../../../src/storage/state-machine/index.js';
 import { findAll, indexOn, plainKeys } from '../../../support/index-fixture.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { bucket, type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
@@ -186,6 +187,37 @@ test('an index created while a snapshot is loaded has the keys of that snapshot'
   await built(other);
   await checkAgreement(t, other, 'after the snapshot');
 });
+
+for (const isCommitted of [true, false]) {
+  test(`an index dropped during a preload that is ${isCommitted ? 'committed' : 'undone'} leaves no entries`, async (t) => {
+    const [one, other] = [await StoreFixture.start(), await StoreFixture.start()];
+    const [kept, dropped] = [indexOn(1, '$.n'), indexOn(2, '$.m')];
+    // Each half of the snapshot is larger than an engine batch.
+    const value = JSON.stringify({ n: 1, m: 2, filler: 'x'.repeat(60_000) });
+    const commands = Array.from({ length: 40 }, (_, at) => ({ key: `k${at}`, value }));
+    await one.apply({ featureLevel: newestFeatureLevel, commands });
+    const { path, metadata } = await one.stageSnapshot(one.files, 100_000);
+    const bytes = one.files.staged.get(path) as Buffer;
+    const recordsOf = ({ id }: typeof kept) =>
+      other.engine.dump().filter(([key]) => key[0] === fieldTag && key.readUIntBE(3, 6) === id).length;
+    other.store.indexes.use([kept, dropped], 10);
+    await until('the indexes are built', () => other.store.indexes.builtPartOf(theShard, dropped) === 1);
+    const preload = other.store.replacer.preload(theShard) as SnapshotPreload;
+    const noPauses = { rest: async () => {} };
+    const half = bytes.length >> 1;
+    await preload.add(bytes.subarray(0, half), noPauses);
+    await preload.untilIdle();
+    t.true(recordsOf(dropped) > 10);
+    other.store.indexes.use([kept], 11);
+    await until('the dropped index is cleared', () => recordsOf(dropped) === 0);
+    await preload.add(bytes.subarray(half), noPauses);
+    if (isCommitted) await other.store.installSnapshot(theShard, preload, metadata);
+    else preload.abort();
+    await preload.untilIdle();
+    t.is(recordsOf(dropped), 0);
+    t.is(recordsOf(kept), 1 + (isCommitted ? commands.length : 0));
+  });
+}
 
 test('a dropped index is gone at once, and its space is freed eventually', async (t) => {
   const next = commandsFrom(seededRandom(seed));

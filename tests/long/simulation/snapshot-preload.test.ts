@@ -114,3 +114,23 @@ test.serial(
     t.is(preloads(s), 1);
   }),
 );
+
+test.serial(
+  'a second snapshot replaces a preload that broke off, and leaves none of the keys deleted since',
+  scenario(options, async (t, s) => {
+    const doomed = Array.from({ length: 20 }, (_, at) => s.keyOf(s.shard, 100 + at));
+    for (const key of doomed) await s.wait(s.client.raw.put(scenarioBucket, key, 'doomed'));
+    const node = await rebuild(s);
+    let heal = (): void => {};
+    lateInTransfer(s, () => {
+      heal = s.traffic.lose(({ lane }) => lane === 'snapshot');
+    });
+    await s.until(() => s.logged('a snapshot transfer failed') > 0, 30_000, 'the sender gives up');
+    t.true(s.group(node, s.shard).preload?.isActive);
+    for (const key of doomed) await s.wait(s.client.raw.delete(scenarioBucket, key));
+    heal();
+    await untilRebuilt(s, node);
+    t.is(s.logged('installed a snapshot'), 1);
+    t.true(s.group(node, s.shard).isReadable);
+  }),
+);

@@ -131,6 +131,7 @@ export class Host {
     const { objects: store } = parts;
     if (store !== undefined)
       host.leaderless = await Leaderless.start({ ...parts, store, maps: foundingView(parts.maps) }, options);
+    parts.wal.forgetRecovered();
     for (const part of startOrderOf(host.components)) part.start();
     return host;
   }

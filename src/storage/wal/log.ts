@@ -46,7 +46,7 @@ const fullRetryMs = 1000;
 const prepareAtShare = 0.5;
 
 class SegmentedWal implements Wal {
-  readonly recovered: ReadonlyMap<ShardId, RecoveredGroup>;
+  recovered: ReadonlyMap<ShardId, RecoveredGroup>;
   readonly damage: string | undefined;
   private readonly index: GroupIndex;
   private readonly segments: Segments;
@@ -85,6 +85,10 @@ class SegmentedWal implements Wal {
     this.segments = new Segments(disk, options, found.segments);
     this.segments.add(current);
     this.index = new GroupIndex(found.groups, found.oldestNeeded);
+  }
+
+  forgetRecovered(): void {
+    this.recovered = new Map();
   }
 
   get isFull(): boolean {

@@ -58,7 +58,10 @@ export type WalStatistics = {
 export type Wal = {
   /** The latencies of synced writes since the log was opened. */
   readonly syncLatencies: LatencySnapshot;
+  /** The groups that were in the log when it was opened, until `forgetRecovered`. */
   readonly recovered: ReadonlyMap<ShardId, RecoveredGroup>;
+  /** Empties `recovered`, whose entries would otherwise stay in memory for as long as the log is open. */
+  forgetRecovered(): void;
   /** Describes unreadable parts of the log, if any. A group that is absent from `recovered` may have been in them. */
   readonly damage: string | undefined;
   /** The number of the last durable batch, or 0 if there is none. Numbering continues across restarts. */

@@ -1,0 +1,63 @@
+/** Goal: what a node reads from its log at its start stays in memory only while a replica needs it. */
+import test from '#ava';
+import { nodeId, replicaId, seededRandom } from '../../../../src/base/index.js';
+import { Host, LocalMap } from '../../../../src/node/multiraft/index.js';
+import { NodeMetadata } from '../../../../src/storage/state-machine/node-metadata.js';
+import { StateMachine } from '../../../../src/storage/state-machine/state-machine.js';
+import type { Wal } from '../../../../src/storage/wal/index.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { aClusterMap, usualTimings, withoutSystem } from '../../../support/maps.js';
+import { MemoryDisk } from '../../../support/memory-disk.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
+import { countHeld } from '../../../support/reachable.js';
+import { silentLogger } from '../../../support/silent-logger.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+import { committed, entriesOf, openLog, shard, snapshotAt } from '../../../support/wal-calls.js';
+
+const segmentBytes = 1024 * 1024;
+const theShard = shard(1);
+
+/** A reopened log that has one entry, and 100 released ones in the same segment. */
+async function reopenedLog(): Promise<Wal> {
+  const disk = new MemoryDisk();
+  const wal = await openLog(disk, { segmentBytes });
+  wal.appendGroup(theShard, replicaId(1), snapshotAt(0, 0));
+  wal.appendEntries(theShard, entriesOf(1, new Array(101).fill('x'.repeat(5000))));
+  wal.release(theShard, snapshotAt(100));
+  await committed(wal);
+  await wal.close();
+  return openLog(disk, { segmentBytes });
+}
+
+const weakEntriesOf = ({ recovered }: Wal): WeakRef<object>[] =>
+  (recovered.get(theShard)?.entries ?? []).map((entry) => new WeakRef(entry));
+
+test('a recovered entry does not keep its segment in memory', async (t) => {
+  const [entry] = (await reopenedLog()).recovered.get(theShard)?.entries ?? [];
+  t.is(entry?.data.length, 5000);
+  t.true((entry?.data.buffer.byteLength ?? segmentBytes) < segmentBytes / 10);
+});
+
+test('the log of a node that has started holds none of the recovered entries', async (t) => {
+  const wal = await reopenedLog();
+  const entries = weakEntriesOf(wal);
+  t.is(await countHeld(entries), 1);
+  const [clock, engine, id] = [new VirtualClock(), memoryEngine(), nodeId('n1')];
+  const onFatal = (error: unknown): void => t.fail(String(error));
+  const files = { create: async () => t.fail(), read: async () => undefined, remove: async () => {} };
+  const store = await StateMachine.open(engine, { clock, cacheBytes: 1000, files, onFailure: onFatal });
+  await Host.start(
+    {
+      ...{ clock, wal, store, onFatal, random: seededRandom(1), logger: silentLogger, bus: new LocalBus(clock) },
+      ...{ notebook: new NodeMetadata(engine, clock), snapshotFiles: files },
+      // The node has no replica that could need an entry.
+      maps: new LocalMap(withoutSystem(aClusterMap([id], []))),
+    },
+    {
+      ...{ nodeId: id, cluster: 'test', version: 'test', incarnation: 1, mayFound: false, limits: {} as never },
+      raft: { ...usualTimings, maxAppendBytes: 1000, maxInflightAppends: 4, maxUncommittedBytes: 100_000 },
+    },
+  );
+  t.is(await countHeld(entries), 0);
+  await wal.close();
+});

@@ -2,6 +2,7 @@
  * Adds value files (key-value separation) to the node's engines. The files are inside the LSM tree's directory, so they
  * are renamed with it.
  */
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Clock, type Logger, supports } from '../../base/index.js';
 import type { Engine } from '../../storage/engine/index.js';
@@ -18,6 +19,13 @@ export type ValueFileSetting = {
   readonly directoryLevel: { readonly current: number };
 };
 
+/** The process's `ulimit -n`, which Node.js has raised to the hard limit. Undefined except on Linux. */
+async function descriptorLimit(): Promise<number | undefined> {
+  const limits = await readFile('/proc/self/limits', 'latin1').catch(() => '');
+  const [, limit] = /^Max open files +(\d+)/m.exec(limits) ?? [];
+  return limit === undefined ? undefined : Number(limit);
+}
+
 export async function withValueFiles(
   { clock, logger, disk, diskSpace, directoryLevel }: ValueFileSetting,
   treeAt: (path: string) => Engine,
@@ -25,11 +33,12 @@ export async function withValueFiles(
   const compression = await loadCompression();
   if (compression.compress === undefined)
     logger.warn({}, 'cannot load Snappy: large compressible values stay in the LSM tree');
+  const maxDescriptors = await descriptorLimit();
   return (path) =>
     new SeparatingEngine({
       tree: treeAt(path),
       directory: join(path, 'values'),
-      ...{ clock, logger, disk, compression, rules: valueRules, limits: defaultValueLimits },
+      ...{ clock, logger, disk, compression, maxDescriptors, rules: valueRules, limits: defaultValueLimits },
       maySeparate: () => supports(directoryLevel.current, 'valueFiles'),
       hasSpaceFor: (bytes) => diskSpace.hasSpaceFor(bytes),
       isLowOnSpace: () => diskSpace.state !== 'roomy',

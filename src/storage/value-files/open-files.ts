@@ -5,7 +5,10 @@ import type { Disk, DiskFile } from '../wal/index.js';
 import { fileOfName, nameOfFile } from './format.js';
 
 /** Random reads touch all files alike, so with more files than this, many reads must first open theirs. */
-const maxOpenFiles = 1024;
+const wantedOpenFiles = 1024;
+/** The rest of the process's file descriptors is left to the tree's tables, the log, snapshots and sockets. */
+const shareOfDescriptors = 1 / 4;
+const usualDescriptors = 1024;
 
 /** `handle` is the result of `opening`, once that is known. */
 type Opened = { readonly opening: Promise<DiskFile>; handle?: DiskFile; users: number };
@@ -13,11 +16,15 @@ type Opened = { readonly opening: Promise<DiskFile>; handle?: DiskFile; users: n
 export class OpenFiles {
   /** In LRU order, least recently used first. */
   private readonly opened = new Map<number, Opened>();
+  private readonly maxOpenFiles: number;
 
   constructor(
     private readonly disk: Disk,
     private readonly directory: string,
-  ) {}
+    maxDescriptors = usualDescriptors,
+  ) {
+    this.maxOpenFiles = Math.min(wantedOpenFiles, Math.ceil(shareOfDescriptors * maxDescriptors));
+  }
 
   private pathOf(file: number): string {
     return join(this.directory, nameOfFile(file));
@@ -47,7 +54,7 @@ export class OpenFiles {
     const { opened } = this;
     const one = opened.get(file);
     if (one === undefined) return undefined;
-    if (opened.size >= maxOpenFiles) {
+    if (opened.size >= this.maxOpenFiles) {
       opened.delete(file);
       opened.set(file, one);
     }
@@ -78,13 +85,13 @@ export class OpenFiles {
     } finally {
       one.users--;
       if (one.users === 0 && opened.get(file) !== one) void closeQuietly(one);
-      if (opened.size > maxOpenFiles) this.closeOldest();
+      if (opened.size > this.maxOpenFiles) this.closeOldest();
     }
   }
 
   private closeOldest(): void {
     for (const file of this.opened.keys()) {
-      if (this.opened.size <= maxOpenFiles) return;
+      if (this.opened.size <= this.maxOpenFiles) return;
       void this.close(file);
     }
   }

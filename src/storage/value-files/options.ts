@@ -67,6 +67,8 @@ export type ValueFileParts = {
   readonly rules: ValueRules;
   readonly limits: ValueLimits;
   readonly compression: Compression;
+  /** How many files the process may have open, if that is known. */
+  readonly maxDescriptors?: number | undefined;
   /** While this returns false, all values are written to the tree, where older versions can read them. */
   readonly maySeparate: () => boolean;
   /** Whether the disk has this much free space. */

@@ -41,7 +41,7 @@ export class SeparatingEngine implements Engine {
     this.name = tree.name;
     if (tree.deletions !== undefined) this.deletions = tree.deletions;
     if (tree.recover !== undefined) this.recover = tree.recover;
-    const files = new OpenFiles(disk, directory);
+    const files = new OpenFiles(disk, directory, given.maxDescriptors);
     const table = new FileTable(files, logger);
     const [fresh, lasting] = [new Appender(table, files, limits), new Appender(table, files, limits)];
     const pool = new BlockPool(limits.sliceBytes);

@@ -18,6 +18,9 @@ const valueLimits: ValueLimits = {
   minSurveyRestMs: 300,
 };
 
+/** Most values count as small: they go to value files only while garbage collection is not due, and so change places. */
+export const smallValueLimits: ValueLimits = { ...valueLimits, minValueBytes: 512 };
+
 export function drawNodeSettings(world: World, hasValueFiles = false): NodeSettings {
   return {
     ...(hasValueFiles ? { valueLimits } : {}),

@@ -11,7 +11,7 @@ import { defaultSessionLimits } from '../../../src/storage/state-machine/session
 import { gzip } from '../../../src/tools/backup/gzip.js';
 import { gzipAtOnce } from '../../support/gzip-at-once.js';
 import { Violation } from '../checks.js';
-import { drawNodeSettings } from '../cluster-settings.js';
+import { drawNodeSettings, smallValueLimits } from '../cluster-settings.js';
 import { usualClusterKinds } from '../cluster-simulation.js';
 import { type Fault, isAction } from '../faults.js';
 import type { RunOptions, RunResult } from '../run.js';
@@ -104,6 +104,7 @@ class StoreSimulation {
     const { world, run, trace } = this;
     const settings = {
       ...drawNodeSettings(world, run.has('value-files')),
+      ...(run.has('value-files') && run.has('bulk') ? { valueLimits: smallValueLimits } : {}),
       cpu: { isContended: run.has('burst') },
       sessions: { ...defaultSessionLimits, maxSessions: world.pick([3, 10_000]), idleMs: run.rememberedMs },
       changeBytes: world.pick([4000, 1_000_000]),

@@ -249,8 +249,7 @@ function decodeEntries(payload: Buffer): readonly Entry[] {
       term: readU53(payload, at),
       index: first + i,
       type: payload.readUInt8(at + 8) as EntryType,
-      // A view would keep the whole segment in memory for as long as the entry.
-      data: Buffer.from(payload.subarray(start, start + length)),
+      data: payload.subarray(start, start + length),
     });
     at = start + length;
   }

@@ -28,6 +28,22 @@ const noHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitInde
 const knownCommitOf = ({ hardState, snapshot }: GroupReplay): number =>
   Math.max(hardState.commitIndex, snapshot?.index ?? 0);
 
+/** More than the replicas of a node keep of their applied entries: together, and each at least. */
+const keptBytes = 16 * 1024 * 1024;
+const minKeptBytesOfGroup = 256 * 1024;
+
+/**
+ * Copies the last `bytes` of the entries, which an idle replica keeps indefinitely, out of their segments, so that those can be
+ * freed. Copying all entries would leave as much memory with the C library, which does not return small allocations to the system.
+ */
+function detachLast(entries: Entry[], bytes: number): void {
+  for (let at = entries.length - 1, left = bytes; at >= 0 && left >= 0; at--) {
+    const entry = entries[at] as Entry;
+    entries[at] = { ...entry, data: Buffer.from(entry.data) };
+    left -= entry.data.length;
+  }
+}
+
 export class Replay {
   private readonly groups = new Map<ShardId, GroupReplay>();
   /** The first damage found. It also applies to groups that first appear after it. */
@@ -117,6 +133,7 @@ export class Replay {
     const recovered = new Map<ShardId, RecoveredGroup>();
     for (const [shardId, group] of this.groups) {
       const { replicaId, snapshot, hardState, entries } = group;
+      detachLast(entries, Math.max(minKeptBytesOfGroup, keptBytes / this.groups.size));
       const base = snapshot ?? {
         index: 0,
         term: 0,

@@ -16,6 +16,12 @@ import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
 
+// An ordered consumer of nats 2 can leave its heartbeat interval running after it was stopped and its connection was
+// closed. This process would then never exit.
+const { setInterval: startInterval } = globalThis;
+globalThis.setInterval = ((run: () => void, everyMs: number) =>
+  startInterval(run, everyMs).unref()) as typeof setInterval;
+
 const [real, ours] = await Promise.all([startJetStream(t), startRingraft(t)]);
 const { cluster } = ours;
 const timeout = 60_000;

@@ -34,7 +34,11 @@ async function upgradeSecured(t: Test, release: Release): Promise<void> {
   const run = async (kvctl: string, ...args: string[]): Promise<string> => {
     const all = ['--state-dir', stateDirectory, '-t', '60s', ...args];
     const { code, stdout, stderr } = await runProgram(kvctl, all, { cwd: root, env: { NO_COLOR: '1' } });
-    t.equal(code, 0, `kvctl ${args.join(' ')} ${stderr.slice(-500)}`);
+    t.equal(
+      code,
+      0,
+      `kvctl ${args.join(' ')} ${code === 0 ? '' : stdout.toString().slice(-500)} ${stderr.slice(-500)}`,
+    );
     return stdout.toString();
   };
   await run(released.kvctl, 'init', '--secure', keys, '--app', 'shop:orders', '--port', String(await freePort()));

@@ -28,11 +28,12 @@ export type {
 export { type IndexProgress, indexProgress } from './indexes.js';
 export { judgeBackup, lastBackupOf } from './last-backup.js';
 export { judgeCopies, type ReplicaBacklog, waitingCopiesOf } from './leaderless-replicas.js';
-export { mapWithLeaders, reportedLeaders } from './leaders.js';
+export { mapWithConfirmedLeaders, mapWithLeaders, reportedLeaders } from './leaders.js';
 export { heardOf } from './links.js';
 export { judgeClock, judgeNodes, judgeRollback, rebuildingOf } from './nodes.js';
 export { judgeMajorities, judgeRecovery } from './recovery.js';
 export {
+  areLeadersBalanced,
   missingOf,
   type Needed,
   type NotReadyReason,

@@ -100,6 +100,17 @@ export function missingOf(id: string, situation: Situation): NotReadyReason | un
   return copyLackOf(id, situation);
 }
 
+/** Whether every shard is led by its preferred node, as far as that node runs. Until then leaders are being transferred. */
+export function areLeadersBalanced(situation: Situation): boolean {
+  return situation.nodes.every(
+    (node) =>
+      node.state !== 'up' ||
+      shardsOn(node.id, situation).every(
+        ({ id, replicas }) => replicas[0]?.nodeId !== node.id || replicaOf(node, id)?.role === 'leader',
+      ),
+  );
+}
+
 /** The largest write or read quorum of any leaderless bucket, or 0 if there is no such bucket. */
 const copiesAsked = ({ buckets }: ClusterMap): number =>
   highest(

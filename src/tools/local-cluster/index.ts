@@ -28,6 +28,7 @@ export {
   startLocalNode,
   stoppedByItself,
   untilEnded,
+  untilLeadersBalanced,
 } from './restart.js';
 export { type Backend, backends, type LocalNode, type LocalState, readState, serversOf, serverText } from './state.js';
 export { withStartLock } from './state-lock.js';

@@ -5,7 +5,15 @@
 import { pause, RingraftError } from '../../base/index.js';
 import { fetchView, type Waiter, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import { missingOf, type Needed, type NotReadyReason, reasonToKeep, type Situation, survey } from '../health/index.js';
+import {
+  areLeadersBalanced,
+  missingOf,
+  type Needed,
+  type NotReadyReason,
+  reasonToKeep,
+  type Situation,
+  survey,
+} from '../health/index.js';
 import { readMembership } from './membership.js';
 import { memberIds, startNode } from './nodes.js';
 import { logPathOf, logTail } from './paths.js';
@@ -15,6 +23,8 @@ import type { LocalNode, LocalState } from './state.js';
 const stopPollMs = 50;
 /** How long kvctl waits after Ctrl-C for a stopping node to end, so that it can start the node again. */
 const lastChanceMs = 1500;
+/** A preferred node may never take over, for instance if its disk is slow. */
+const maxBalancingMs = 10_000;
 
 /** The context for stopping and starting single nodes of a local cluster. */
 export type LocalControl = LocalPorts &
@@ -170,4 +180,15 @@ async function untilBack(control: LocalControl, client: RingraftClient, restart:
   const isDone = await waitUntil(control, { unmet, timeoutMs, look, onSilence });
   if (hasDied) throw stoppedByItself(control.stateDirectory, id);
   return isDone;
+}
+
+/**
+ * Waits, for a limited time, until the restarted nodes lead their shards again. A shard has no leader for a moment during each
+ * transfer, which the next command would otherwise meet.
+ */
+export async function untilLeadersBalanced(control: LocalControl, client: RingraftClient): Promise<void> {
+  const deadlineMs = control.clock.nowMs() + maxBalancingMs;
+  const look = async (): Promise<boolean> =>
+    control.clock.nowMs() >= deadlineMs || areLeadersBalanced(await situationOf(client, control.timeoutMs));
+  await waitUntil(control, { unmet: () => '', timeoutMs: undefined, look, onSilence: () => {} });
 }

@@ -21,7 +21,7 @@ import {
   judgeRollback,
   judgeSpeed,
   lastBackupOf,
-  mapWithLeaders,
+  mapWithConfirmedLeaders,
   type RecoveryFinding,
   type ReplicaBacklog,
   rebuildingOf,
@@ -166,7 +166,7 @@ const isWithoutData = ({ running, isEmpty }: NodeRow): boolean => !running || is
 async function look(context: Context): Promise<Found> {
   const local = readState(context.stateDirectory);
   const client = await context.connect();
-  const { map, leaders } = await mapWithLeaders(client, context.timeoutMs);
+  const { map, leaders } = await mapWithConfirmedLeaders(client, context.clock, context.timeoutMs);
   const pids = new Map(local?.nodes.map(({ id, pid }) => [id, pid]));
   const [credentials, surveyed] = await Promise.all([
     checkCredentials(context.login, context.clock),

@@ -5,7 +5,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
-import { RingraftError } from '../../../../src/base/index.js';
+import { nodeId, RingraftError } from '../../../../src/base/index.js';
 import type { ManagerRequest } from '../../../../src/protocol/wire/index.js';
 import { readMembership } from '../../../../src/tools/local-cluster/membership.js';
 import { writeState } from '../../../../src/tools/local-cluster/state.js';
@@ -305,6 +305,37 @@ test('rolling-restart restarts one node at a time, each after the previous one i
     err,
     /^restarting {4}0 % {2}0 of 3 nodes {2}n1: stops\n.*restarting {2}100 % {2}3 of 3 nodes {2}n3: is back\n$/s,
   );
+});
+
+test('rolling-restart ends once the leaders have returned, and also if they never do', async (t) => {
+  const local = aLocal(t);
+  let looksLeft = 0;
+  // n1 is the preferred leader of the only shard.
+  local.shardOf = (id) => {
+    if (id === 'n1' && local.started.length > 0) looksLeft--;
+    if (looksLeft < 0) return {};
+    return { role: id === 'n2' ? 'leader' : 'follower', leaderNode: nodeId('n2') };
+  };
+  looksLeft = 6;
+  t.is((await local.run(['cluster', 'rolling-restart', '--node', 'n1'])).code, 0);
+  t.is(looksLeft, -1);
+  looksLeft = Number.POSITIVE_INFINITY;
+  t.is((await local.run(['cluster', 'rolling-restart', '--node', 'n1'])).code, 0);
+});
+
+test('status does not report a shard whose leader is just being transferred', async (t) => {
+  for (const argv of [['status'], ['cluster', 'status']]) {
+    const local = aLocal(t);
+    const map = local.client.map.bind(local.client);
+    let looks = 0;
+    local.client.map = async (...args) => {
+      const answer = await map(...args);
+      return ++looks === 1 ? { ...answer, leaders: [null] } : answer;
+    };
+    local.shardOf = () => (looks <= 1 ? { role: 'follower', leaderNode: null } : {});
+    const { code, out } = await local.run(argv);
+    t.is(code, 0, out.toString());
+  }
 });
 
 test('rolling-restart takes a subset of nodes and a pause, and prints JSON', async (t) => {

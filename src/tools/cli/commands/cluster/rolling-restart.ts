@@ -6,7 +6,13 @@ import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { counted, parseDuration } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
 import type { LocalState } from '../../../local-cluster/index.js';
-import { memberIds, type RestartStep, requireLocalNode, restartLocalNode } from '../../../local-cluster/index.js';
+import {
+  memberIds,
+  type RestartStep,
+  requireLocalNode,
+  restartLocalNode,
+  untilLeadersBalanced,
+} from '../../../local-cluster/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Arguments, type Command, text, texts } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -67,6 +73,7 @@ async function restartAll(context: Context, client: RingraftClient, { ids, pause
       restarted.push({ node: id, tookMs: Math.round(clock.nowMs() - startedMs) });
       gauge.show(at + 1, ids.length, `${id}: is back`);
     }
+    await untilLeadersBalanced(controlOf(context), client);
   } finally {
     gauge.stop();
   }

@@ -7,7 +7,7 @@ import {
   isNodeHealthy,
   judgeCluster,
   judgeRecovery,
-  mapWithLeaders,
+  mapWithConfirmedLeaders,
   type RecoveryFinding,
   shardsWithoutLeader,
 } from '../../../health/index.js';
@@ -116,7 +116,7 @@ async function watched(context: Context): Promise<Watched<Found>> {
   return {
     async look(timeoutMs) {
       const view = await fetchView(client, timeoutMs);
-      const { map, leaders } = await mapWithLeaders(client, timeoutMs);
+      const { map, leaders } = await mapWithConfirmedLeaders(client, context.clock, timeoutMs);
       const said = summarizeFindings(
         view,
         shardsWithoutLeader(map, leaders),

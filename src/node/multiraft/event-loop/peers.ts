@@ -6,7 +6,8 @@
  * 1. A message addressed to another incarnation of this node, or sent by an earlier incarnation of the peer, is dropped
  *    (docs/pitfalls.md 23).
  * 2. A link that was idle for `keepaliveMs` sends an empty envelope. NATS answers "no responders" for a dead peer, so
- *    it is noticed even if no group has traffic.
+ *    it is noticed even if no group has traffic. Nodes without a common shard do so less often, or each node of a large
+ *    cluster would spend more on keepalives than on heartbeats.
  * 3. Nothing is buffered for a peer while the bus is disconnected. Raft resends what still matters.
  * 4. An envelope is sent whatever its size. It is fragmented if it exceeds the server's maximum payload.
  */
@@ -41,12 +42,15 @@ import {
 import type { Message } from '../../../raft/index.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
+import { allShards } from '../map/local-map.js';
 
 type Item = { readonly shardId: ShardId; readonly message: Message };
 
 /** The size of an envelope without its items. */
 const envelopeOverheadBytes = 160;
 const diskReportIntervalMs = 500;
+/** The keepalives per election timeout between nodes without a common shard. After a timeout without any, a peer is silent. */
+const distantKeepalives = 4;
 
 const addLength = (sum: number, { length }: Buffer): number => sum + length;
 
@@ -60,6 +64,8 @@ type PeerLink = {
   lastSentMs: number;
   lastHeardMs: number;
   isSilent: boolean;
+  /** Whether the peer has no shard in common with this node. */
+  isDistant: boolean;
   /** When this node's disk speed is next sent to the peer. */
   diskReportDueMs: number;
   /** The disk speed that the peer reported. Undefined if it reported none, as an older release does. */
@@ -158,6 +164,7 @@ export class RaftPeers {
       lastSentMs: Number.NEGATIVE_INFINITY,
       lastHeardMs: Number.NEGATIVE_INFINITY,
       isSilent: false,
+      isDistant: false,
       diskReportDueMs: Number.NEGATIVE_INFINITY,
       disk: undefined,
       marks: { logMark: 0, heardLogMark: 0, earlierLogMark: 0 },
@@ -180,6 +187,12 @@ export class RaftPeers {
     for (const nodeId of this.links.keys()) if (!nodes.has(nodeId)) this.links.delete(nodeId);
     this.linkList = [...this.links.values()];
     for (const nodeId of nodes) this.add(nodeId);
+    const near = new Set<NodeId>();
+    for (const { replicas, leaving } of allShards(map)) {
+      const members = [...replicas.map(({ nodeId }) => nodeId), ...leaving];
+      if (members.includes(this.options.nodeId)) for (const nodeId of members) near.add(nodeId);
+    }
+    for (const link of this.linkList) link.isDistant = !near.has(link.nodeId);
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -237,6 +250,8 @@ export class RaftPeers {
   send(to: NodeId, shardId: ShardId, message: Message): void {
     const link = this.links.get(to);
     if (link === undefined) return;
+    // A group's configuration may lag behind the map.
+    link.isDistant = false;
     const item = { shardId, message };
     const bytes = envelopeItemBytes(item);
     if (link.outbox.length > 0 && link.outboxBytes + bytes + envelopeOverheadBytes > this.bus.maxPayloadBytes) {
@@ -249,7 +264,7 @@ export class RaftPeers {
   /** Sends all queued messages at the end of a turn, and a keepalive on each idle link. */
   flush(nowMs: number): void {
     for (const link of this.linkList) {
-      if (link.outbox.length > 0 || nowMs - link.lastSentMs >= this.keepaliveMs) this.sendEnvelope(link, nowMs);
+      if (link.outbox.length > 0 || this.isIdle(link, nowMs)) this.sendEnvelope(link, nowMs);
     }
   }
 
@@ -260,8 +275,15 @@ export class RaftPeers {
 
   /** Whether any link has been idle for the keepalive interval. */
   isKeepaliveDue(nowMs: number): boolean {
-    for (const link of this.linkList) if (nowMs - link.lastSentMs >= this.keepaliveMs) return true;
+    for (const link of this.linkList) if (this.isIdle(link, nowMs)) return true;
     return false;
+  }
+
+  private isIdle({ isDistant, lastSentMs }: PeerLink, nowMs: number): boolean {
+    const idleMs = nowMs - lastSentMs;
+    return (
+      idleMs >= this.keepaliveMs && (!isDistant || idleMs >= this.options.raft.electionTimeoutMs / distantKeepalives)
+    );
   }
 
   /** Looks for peers that have fallen silent. */

@@ -6,6 +6,7 @@ import { type Clock, type NodeId, replicaId, type ShardId } from '../../../../sr
 import { RaftPeers } from '../../../../src/node/multiraft/event-loop/peers.js';
 import type { Message } from '../../../../src/raft/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
+import { aClusterMap, aMapShard } from '../../../support/maps.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -164,4 +165,35 @@ test('the time given to a group never goes back when a silent peer is heard agai
     times,
     [...times].sort((a, b) => a - b),
   );
+});
+
+test('nodes without a common shard exchange few keepalives, and still never seem silent', async (t) => {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock);
+  const ids = ['n1', 'n2', 'n3'] as NodeId[];
+  const near = aMapShard({ id: shard, arcStart: 0, arcEnd: 2 ** 32 }, ids.slice(0, 2));
+  const map = { ...aClusterMap(ids, [near]), system: { ...near, id: 0 as ShardId } };
+  const suspected: NodeId[] = [];
+  const nodes = ids.map((nodeId) => {
+    const options = {
+      cluster: 'test',
+      nodeId,
+      incarnation: 1,
+      raft: { heartbeatIntervalMs: 50, electionTimeoutMs: 1000 },
+    };
+    const peers = new RaftPeers(bus, clock, options, silentLogger);
+    peers.start({ onMessage: () => {}, onUnreachable: () => {}, onSuspicion: (peer) => suspected.push(peer) });
+    peers.onMap(map);
+    return peers;
+  });
+  for (let tick = 0; tick < 60; tick++) {
+    for (const peers of nodes) peers.flush(clock.nowMs());
+    await clock.advance(50);
+    for (const peers of nodes) peers.check(clock.nowMs());
+  }
+  t.deepEqual(
+    nodes.map(({ counters }) => counters.envelopesSent),
+    [60 + 12, 60 + 12, 12 + 12],
+  );
+  t.deepEqual(suspected, []);
 });

@@ -30,6 +30,8 @@ export class ElectionTimer {
   constructor(
     private readonly replica: ReplicaView,
     yieldMs: number,
+    /** See `RaftInitialState`. It is 0 once the group has had a leader. */
+    private firstRetryMs: number,
   ) {
     const { clock, standing, log, options, id, isSoleVoter } = replica;
     this.yieldMs = yieldMs;
@@ -50,7 +52,7 @@ export class ElectionTimer {
   }
 
   reset(): void {
-    const { clock, random, options } = this.replica;
+    const { clock, random, options, standing } = this.replica;
     const { voteHoldMs, electionTimeoutMs } = options;
     if (!this.isEarly) {
       this.dueMs = clock.nowMs + randomBetween(random, electionTimeoutMs, 2 * electionTimeoutMs - 1);
@@ -59,7 +61,8 @@ export class ElectionTimer {
     // Back off exponentially. An election needs writes on several disks, and on slow disks each attempt could otherwise
     // be preempted by the next.
     const grownMs = Math.min((voteHoldMs / 4) * 2 ** this.candidacies, electionTimeoutMs);
-    const backoffMs = this.candidacies === 0 ? 0 : grownMs;
+    const retryMs = standing.role === 'follower' && this.candidacies === 0 ? 0 : this.firstRetryMs;
+    const backoffMs = Math.max(this.candidacies === 0 ? 0 : grownMs, retryMs);
     const dueMs = this.earliestMs(Math.floor(voteHoldMs / 2)) + backoffMs;
     this.dueMs = Math.max(dueMs, this.yieldUntilMs);
   }
@@ -102,6 +105,7 @@ export class ElectionTimer {
     this.isEarly = false;
     this.candidacies = 0;
     this.yieldMs = 0;
+    this.firstRetryMs = 0;
     this.yieldUntilMs = Number.NEGATIVE_INFINITY;
     this.holdUntilMs = clock.nowMs + options.voteHoldMs;
     this.reset();
@@ -109,6 +113,7 @@ export class ElectionTimer {
 
   winElection(): void {
     this.dueMs = never;
+    this.firstRetryMs = 0;
     this.isEarly = false;
     this.candidacies = 0;
   }

@@ -245,4 +245,9 @@ export type RaftInitialState = {
    * to 0.
    */
   readonly yieldMs?: number;
+  /**
+   * The least time for which an election waits for its votes, until the group has had a leader. Votes are slow while hundreds of groups
+   * elect at once, and retries would slow them further. Defaults to 0.
+   */
+  readonly firstRetryMs?: number;
 };

@@ -48,6 +48,19 @@ test('after its yield period, a replica repeats its campaign at the normal inter
   t.true(againMs - firstMs <= 400, `after ${againMs - firstMs} ms`);
 });
 
+test('the first election of a group waits longer for its votes if asked to, and later elections do not', (t) => {
+  const raft = core(two, { firstRetryMs: 1000 });
+  const firstMs = standsAtMs(raft, firstTickMs);
+  t.is(firstMs, firstTickMs);
+  const againMs = standsAtMs(raft, firstMs + 10);
+  t.true(againMs - firstMs >= 1000 && againMs - firstMs <= 1400, `after ${againMs - firstMs} ms`);
+  raft.step(beat(one, two, 1), againMs + 10);
+  flush(raft);
+  raft.leaderUnreachable(againMs + 500);
+  const laterMs = standsAtMs(raft, againMs + 500);
+  t.true(standsAtMs(raft, laterMs + 10) - laterMs <= 400);
+});
+
 test('a replica stops yielding once it has heard a leader', (t) => {
   const raft = core(two, { yieldMs });
   tickTo(raft, firstTickMs);

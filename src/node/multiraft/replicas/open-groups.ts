@@ -60,6 +60,9 @@ export type DamagedReplica = {
   readonly reason: string | undefined;
 };
 
+const replicasPerElectionTimeout = 128;
+const maxCrowding = 10;
+
 const noMembers: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
 const newHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitIndex: 0 };
 
@@ -147,7 +150,15 @@ export function resumeGroup(
   const replicaId = recovered?.replicaId ?? foundingReplicaId(maps.current, options.nodeId);
   if (position.appliedIndex === 0) store.createShard(shard.id, found.snapshot.configuration);
   if (recovered === undefined) wal.appendGroup(shard.id, replicaId, found.snapshot);
-  const group = buildGroup(parts, options, shard, replicaId, found, position.appliedIndex);
+  const group = buildGroup(
+    parts,
+    options,
+    shard,
+    replicaId,
+    found,
+    position.appliedIndex,
+    recovered === undefined ? crowdingOf(maps.current) : 0,
+  );
   // The node stopped after a split but before it released the log.
   if (position.keptArc !== undefined && found.snapshot.index === 0) releaseUpTo(wal, group, position);
   return group;
@@ -201,6 +212,15 @@ export async function createReplica(
   return buildGroup(parts, options, shard, replicaId, empty, 0);
 }
 
+/**
+ * How many election timeouts the first elections of a new cluster may take in addition. A node elects the leaders of all its replicas
+ * at once, with code that V8 has not compiled yet.
+ */
+function crowdingOf({ shards, nodes, replication }: ClusterMap): number {
+  const replicas = shards.length * Math.min(1, replication / nodes.length);
+  return Math.min(Math.floor(replicas / replicasPerElectionTimeout), maxCrowding);
+}
+
 function buildGroup(
   { clock, random }: OpenGroupsParts,
   options: HostOptions,
@@ -208,14 +228,15 @@ function buildGroup(
   replicaId: ReplicaId,
   restored: ReplicaLog,
   appliedIndex: number,
+  crowding = 0,
 ): Group {
   const preferred = shard.replicas[0]?.nodeId ?? options.nodeId;
   // Replicas other than the preferred leader delay their first election, so that it wins unopposed when all nodes start
   // together. The delay is longer in a new group, where no client is waiting yet.
-  const yieldedMs =
-    restored.hardState.currentTerm === 0 ? options.raft.electionTimeoutMs : options.raft.electionTimeoutMs / 2;
+  const { electionTimeoutMs } = options.raft;
+  const yieldedMs = electionTimeoutMs * (restored.hardState.currentTerm === 0 ? 1 + crowding : 1 / 2);
   const yieldMs = preferred === options.nodeId ? 0 : yieldedMs;
-  const initial = { ...restored, appliedIndex, yieldMs };
+  const initial = { ...restored, appliedIndex, yieldMs, firstRetryMs: electionTimeoutMs * Math.min(1, crowding / 4) };
   const raft = new Raft({ ...options.raft, replicaId }, random, initial, clock.nowMs());
   return new Group(
     shard.id,

@@ -54,11 +54,11 @@ export async function withMesh<Result>(
   }
 }
 
-/** Messages in both directions since the start: of the server, and of its clients except those with `otherName`. */
+/** Messages in both directions since the start: of the server, and of its clients except those whose name begins with `otherName`. */
 export async function messagesOf(server: MeshServer, otherName: string) {
   const { connections } = await monitored<{ connections: (Traffic & { name?: string })[] }>(server, 'connz');
   return {
-    nodeMessages: connections.reduce((sum, one) => sum + (one.name === otherName ? 0 : messagesIn(one)), 0),
+    nodeMessages: connections.reduce((sum, one) => sum + (one.name?.startsWith(otherName) ? 0 : messagesIn(one)), 0),
     serverMessages: messagesIn(await monitored<Traffic>(server, 'varz')),
   };
 }

@@ -5,7 +5,9 @@
  * depend on the load, so the marginal cost is the difference to a quarter of the load.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connect, type NatsConnection } from 'nats';
+import { connect } from 'nats';
+import { connectClient } from '../../src/client/direct/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 import { inPieces, numberedKey } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { rounded } from './figures.js';
@@ -15,9 +17,14 @@ import { checkProcessorTime, threadSeconds } from './processor-time.js';
 import { bucket, type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
 
 const specs = {
+  direct: {
+    default: 0,
+    least: 0,
+    describe: '1: use the direct client, which sends to leaders, instead of plain NATS requests',
+  },
   nodes: { defaults: [3, 6, 12], least: 3, describe: 'cluster sizes, one after another' },
   shards: { default: 48, least: 1, describe: 'number of shards, the same for every size' },
-  rate: { default: 600, least: 1, describe: 'plain NATS requests per second; the largest cluster must keep up' },
+  rate: { default: 600, least: 1, describe: 'requests per second; the largest cluster must keep up' },
   seconds: { default: 6, least: 1, describe: 'duration of each load' },
   'warm-up': { default: 3000, least: 0, describe: 'puts and gets for each node, until V8 has compiled the hot code' },
 };
@@ -40,6 +47,30 @@ type Size = { readonly nodes: number } & Readonly<Record<Kind, Costs>>;
 const costBy = (figure: (name: keyof Cost) => number): Cost =>
   Object.fromEntries(costNames.map((name) => [name, figure(name)])) as Cost;
 
+type Door = { get(key: string): Promise<Uint8Array>; put(key: string): Promise<unknown>; close(): Promise<void> };
+
+async function plainDoor(url: string): Promise<Door> {
+  const connection = await connect({ servers: url, name: 'application' });
+  const ask = async (kind: Kind, key: string, payload?: Buffer): Promise<Uint8Array> => {
+    const { headers, data } = await connection.request(`kv.${kind}.${bucket}.${key}`, payload, {
+      timeout: operationTimeoutMs,
+    });
+    if (headers?.has('Nats-Service-Error')) throw new Error(headers.get('Nats-Service-Error'));
+    return data;
+  };
+  return { get: (key) => ask('get', key), put: (key) => ask('put', key, value), close: () => connection.close() };
+}
+
+async function directDoor(url: string): Promise<Door> {
+  const bus = await connectNats({ servers: [url], name: 'application' }, ['client']);
+  const client = await connectClient(bus, { cluster: 'test', timeoutMs: operationTimeoutMs, ownsBus: true });
+  return {
+    get: async (key) => (await client.get(bucket, key))?.value ?? new Uint8Array(),
+    put: (key) => client.put(bucket, key, value),
+    close: () => client.close(),
+  };
+}
+
 /** Starts operations at a fixed rate, whether or not earlier ones have ended. */
 async function atRate(rate: number, seconds: number, operation: (at: number) => Promise<void>): Promise<void> {
   const started: Promise<void>[] = [];
@@ -59,18 +90,15 @@ async function measureSize(stage: Stage<Options>, servers: readonly MeshServer[]
   const admin = await measured.until('a node answers', () => measured.cluster.client(operationTimeoutMs), 50);
   await measured.untilSettled(admin);
   await admin.close();
-  const applications = await Promise.all(servers.map(({ url }) => connect({ servers: url, name: 'application' })));
+  const applications = await Promise.all(servers.map(({ url }) => (options.direct ? directDoor(url) : plainDoor(url))));
   const request = async (kind: Kind, at: number): Promise<void> => {
-    const application = applications[Math.floor(Math.random() * applications.length)] as NatsConnection;
-    const subject = `kv.${kind}.${bucket}.${numberedKey('data', at % keys)}`;
+    const application = applications[Math.floor(Math.random() * applications.length)] as Door;
+    const key = numberedKey('data', at % keys);
     try {
-      const response = await application.request(subject, kind === 'put' ? value : undefined, {
-        timeout: operationTimeoutMs,
-      });
-      const isRight = !response.headers?.has('Nats-Service-Error') && (kind === 'put' || value.equals(response.data));
-      if (!isRight) violations.add(`${subject}: ${response.headers?.get('Nats-Service-Error') || 'another value'}`);
+      if (kind === 'put') await application.put(key);
+      else if (!value.equals(await application.get(key))) violations.add(`${key} has another value`);
     } catch (error) {
-      violations.add(`${subject}: ${error}`);
+      violations.add(`${kind} ${key}: ${error}`);
     }
   };
   const totals = (): Promise<Cost[]> =>

@@ -29,7 +29,7 @@ const programs = {
   growth: 'every operation at a typical size and at ten times that size: CPU time and memory',
   processes: 'one process per machine compared with several: throughput and CPU time per put',
   imports: 'data packages of the npm registry and files of a million rows: imported, exported, compared',
-  backup: 'a million keys are backed up under load and when idle, and restored; compared with etcd',
+  backup: 'a million keys are imported, exported, backed up and restored; beside 0.2 and etcd',
   evictions: 'hit rates of the eviction policies on zipfian, scanning and shifting workloads; any machine',
   counts: 'messages, syncs, bytes, copies and memory of an operation; takes seconds on any machine',
 };

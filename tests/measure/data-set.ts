@@ -7,6 +7,7 @@
  * 2. A key has at most one write in flight, and none after a write of unknown outcome, so it holds its version or the
  *    next.
  */
+import { isUtf8 } from 'node:buffer';
 import { isRingraftError, seededRandom } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
@@ -32,9 +33,11 @@ export class DataSet {
     private readonly valueBytes: number,
     /** With a filler much longer than a value, adjacent values do not compress together. */
     fillerBytes = valueBytes,
+    isText = false,
   ) {
     this.versions = new Uint32Array(keys);
-    this.filler = randomValue(fillerBytes, seededRandom(1));
+    const bytes = randomValue(fillerBytes, seededRandom(1));
+    this.filler = isText ? Buffer.from(bytes.toString('base64').slice(0, fillerBytes)) : bytes;
   }
 
   private keyOf = (number: number): string => numberedKey('data', number);
@@ -67,6 +70,17 @@ export class DataSet {
       });
       onWritten(pairs.length);
     });
+  }
+
+  /** The first version of a key, as a record of an import or export. */
+  firstRecordOf(number: number): { readonly key: string; readonly value?: string; readonly valueB64?: string } {
+    const [key, value] = [this.keyOf(number), this.valueOf(number, 1)];
+    return isUtf8(value) ? { key, value: value.toString() } : { key, valueB64: value.toString('base64') };
+  }
+
+  /** Records that the first version of every key was imported. */
+  noteImported(): void {
+    this.versions.fill(1);
   }
 
   /** Whether the key must not be written now. */

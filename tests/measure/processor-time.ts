@@ -11,14 +11,20 @@ export function checkProcessorTime(): void {
 
 let ticksPerSecond: number | undefined;
 
-/** User and system time of all threads of a process since its start. */
-export function processorSeconds(pid: number): number {
+/** The sum of a user time and the system time that follows it. Fields are numbered as in proc(5). */
+function secondsIn(pid: number | 'self', userField: number): number {
   ticksPerSecond ??= Number(execFileSync('getconf', ['CLK_TCK'], { encoding: 'utf8' }));
   const stat = readFileSync(statOf(pid), 'utf8');
-  // The second field is the name in parentheses, which may hold anything; utime and stime are fields 14 and 15.
+  // The second field is the name in parentheses, which may hold anything.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
+  return (Number(fields[userField - 3]) + Number(fields[userField - 2])) / ticksPerSecond;
 }
+
+/** User and system time of all threads of a process since its start. */
+export const processorSeconds = (pid: number): number => secondsIn(pid, 14);
+
+/** User and system time of all children of this process that have exited. */
+export const endedChildrenSeconds = (): number => secondsIn('self', 16);
 
 /** The processor time with nanosecond resolution, but without threads that have ended. */
 export function threadSeconds(pid: number): number {

@@ -134,3 +134,30 @@ test(
     t.is(s.map.shards.length, 2);
   }),
 );
+
+test(
+  'a page that is resent after its bucket has changed is not written again',
+  clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
+    await s.begin();
+    const { network, founders } = s.cluster;
+    for (const [name, change] of [
+      ['kept', { history: 3 }],
+      ['small', { maxValueBytes: 8 }],
+    ] as const) {
+      await create(s, name);
+      await s.wait(s.client.raw.bucketNamed(name));
+      const { revision } = await s.wait(s.client.raw.put(name, 'before', 'v'));
+      for (const { id } of founders) network.cut(id, s.client.name, Number.POSITIVE_INFINITY);
+      const importing = imported(s, name);
+      await s.run(100);
+      const changes = s.cluster.truth.changes.length;
+      s.order({ op: 'configureBucket', name, ...change });
+      await s.until(() => s.cluster.truth.changes.length > changes, 5000, 'the bucket is changed');
+      await s.run(100);
+      s.mend();
+      t.deepEqual(await s.wait(importing), allStored);
+      const newest = Math.max(...(await itemsIn(s, name)).map((item) => item.revision));
+      t.is(newest, revision + count);
+    }
+  }),
+);

@@ -26,10 +26,10 @@ export const isRefusedByShard = (write: Operation, bucket: MapBucket, level: num
  * The write keeps its key and request id. Its value becomes the error message, and `expectedRevision` holds its
  * original kind.
  */
-export function turnIntoRefusal(write: Operation, bucket: MapBucket): void {
+export function turnIntoRefusal(write: Operation, message: string): void {
   write.expectedRevision = commandKindOf(write.kind) ?? 0;
   write.kind = OperationKind.Refuse;
-  write.value = Buffer.from(bucketLimitWords(bucket));
+  write.value = Buffer.from(message);
   write.condition = ConditionKind.None;
   write.expectedValue = emptyBytes;
   delete write.lease;

@@ -26,28 +26,39 @@ const hasOptions = ({ condition, expectedValue, clientId, keepsTtl, kind, ttlMs 
   keepsTtl === true ||
   (kind === OperationKind.RestorePage && ttlMs > 0);
 
+/** Returns why the page is invalid, whatever its bucket's settings. */
 export function faultOfPage(operation: Operation, bucket: MapBucket, parts: Parts): string | undefined {
   const { kind, value: page, expectedRevision: floor } = operation;
   const isRestore = kind === OperationKind.RestorePage;
-  if (!takesPages(bucket, isRestore)) return `bucket ${bucket.name} takes no pages`;
+  if (!takesPages(bucket, true)) return `bucket ${bucket.name} takes no pages`;
   if (hasOptions(operation)) return 'a page has no condition, request id or kept TTL, and a restored one no TTL';
   if (page.length > maxKeyPageBytes) return `a page has at most ${maxKeyPageBytes} bytes`;
   if (floor >= maxFloor) return 'a revision is below 2^47';
   const cursor = new KeyPageCursor(page, isRestore);
   let count = 0;
-  let longest = 0;
   while (cursor.next()) {
     const { key } = cursor;
     if (count++ === 0 && !key.equals(operation.key)) return 'a page is sent under its first key';
     if (key.length === 0 || key.length > parts.options.limits.maxKeyBytes || isOrderedKey(key))
       return `key ${count} of the page is empty, too long or reserved`;
     if (isRestore && cursor.revision > floor) return `key ${count} of the page has a revision above the floor`;
-    longest = Math.max(longest, cursor.valueBytes);
   }
   if (count === 0 || !cursor.isAtEnd) return 'the page is malformed';
-  if (count > maxPageRecords) return `a page has at most ${maxPageRecords} records`;
-  // Restored values were accepted when they were first written.
-  if (isRestore) return undefined;
+  return count > maxPageRecords ? `a page has at most ${maxPageRecords} records` : undefined;
+}
+
+/**
+ * Returns why the current settings do not allow a valid page of puts. They may have changed since an earlier attempt of
+ * the page was written, so the refusal goes through the log, where the shard repeats that attempt's outcome instead.
+ */
+export function misfitOfPage(
+  { value: page }: Operation,
+  bucket: MapBucket,
+  parts: ValueLimitParts,
+): string | undefined {
+  if (!takesPages(bucket, false)) return `bucket ${bucket.name} takes no pages of puts`;
+  let longest = 0;
+  for (const cursor = new KeyPageCursor(page, false); cursor.next(); ) longest = Math.max(longest, cursor.valueBytes);
   const isAboveLimit = bucket.maxValueBytes > 0 && longest > bucket.maxValueBytes;
   return isAboveLimit ? 'a value of the page is too large for the bucket' : faultOfValueSize(parts, longest, bucket);
 }

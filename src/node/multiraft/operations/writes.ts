@@ -46,8 +46,8 @@ import { DuplicateCheck } from './duplicate-writes.js';
 import { LeaseMemory } from './lease-memory.js';
 import { LeaseRules } from './lease-rules.js';
 import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
-import { isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
-import { isPageKind } from './page-checks.js';
+import { bucketLimitWords, isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
+import { isPageKind, misfitOfPage } from './page-checks.js';
 import { type CpuState, ProposalPacing } from './proposal-pacing.js';
 import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './results.js';
 import { givesTime } from './validator.js';
@@ -95,8 +95,10 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       this.counters.deletes++;
     else this.counters.puts += isPageKind(kind) ? countOfPage(operation.value, kind === OperationKind.RestorePage) : 1;
     if (bucket !== undefined && isRefusedByShard(operation, bucket, this.parts.maps.featureLevel)) {
-      turnIntoRefusal(operation, bucket);
+      turnIntoRefusal(operation, bucketLimitWords(bucket));
     }
+    const misfit = bucket && kind === OperationKind.PutPage ? misfitOfPage(operation, bucket, this.parts) : undefined;
+    if (misfit !== undefined) turnIntoRefusal(operation, misfit);
     // This counts the operation's bytes, so its value must not change afterwards.
     answers.begin(pending);
     if (operation.ttlMs === 0 && givesTime(operation.kind))

@@ -1,6 +1,6 @@
 /**
- * Refuse: a write that the leader rejected as too large for its bucket. It is logged so that its request id keeps a
- * single outcome.
+ * Refuse: a write that the leader rejected as too large for its bucket, or a page that the bucket does not take. It is
+ * logged so that all attempts of the write get a single outcome.
  */
 import { codeNumber } from '../../../protocol/wire/index.js';
 import { type Effect, refused } from './effect.js';

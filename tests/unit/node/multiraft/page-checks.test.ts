@@ -3,7 +3,7 @@ import test from '#ava';
 import { bucketId, newestFeatureLevel, orderedPrefix } from '../../../../src/base/index.js';
 import { writeOperation } from '../../../../src/client/direct/operation-builder.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import { faultOfPage } from '../../../../src/node/multiraft/operations/page-checks.js';
+import { faultOfPage, misfitOfPage } from '../../../../src/node/multiraft/operations/page-checks.js';
 import {
   LocalReplicaReads,
   type LocalReplicaReadsParts,
@@ -38,8 +38,10 @@ function pageOf(others: readonly PageRecord[], isRestore = false): Operation {
   return { ...writeOperation(kind, bucketId(1), 'a', page, {}), expectedRevision: isRestore ? 5 : 0 };
 }
 
-const faultOf = (page: Operation, settings: object = {}): string | undefined =>
-  faultOfPage(page, { name: 'b', maxValueBytes: 0, ...settings } as MapBucket, parts);
+const bucketWith = (settings: object) => ({ name: 'b', maxValueBytes: 0, ...settings }) as MapBucket;
+const faultOf = (page: Operation, settings = {}): string | undefined => faultOfPage(page, bucketWith(settings), parts);
+const misfitOf = (page: Operation, settings = {}): string | undefined =>
+  misfitOfPage(page, bucketWith(settings), parts);
 
 test('a page has whole records within the limits, and no options', (t) => {
   const valid = pageOf([record('b', 100)]);
@@ -57,7 +59,6 @@ test('a page has whole records within the limits, and no options', (t) => {
     [pageOf([record('')]), /key 2/],
     [pageOf([record('k'.repeat(21))]), /key 2/],
     [pageOf([record(orderedPrefix(1))]), /key 2/],
-    [pageOf([record('b', 101)]), /at most 100 bytes/],
     [pageOf([record('b', maxKeyPageBytes)], true), /a page has at most \d+ bytes/],
     [pageOf(Array.from({ length: maxPageRecords }, (_, at) => record(`${at}`))), /at most 1024 records/],
     [{ ...restored, ttlMs: 1 }, /no TTL/],
@@ -66,12 +67,14 @@ test('a page has whole records within the limits, and no options', (t) => {
   ] as const) {
     t.regex(faultOf(page) ?? '', fault);
   }
-  t.regex(faultOf(valid, { maxValueBytes: 99 }) ?? '', /too large for the bucket/);
+  t.is(misfitOf(valid), undefined);
+  t.regex(misfitOf(pageOf([record('b', 101)])) ?? '', /at most 100 bytes/);
+  t.regex(misfitOf(valid, { maxValueBytes: 99 }) ?? '', /too large for the bucket/);
 });
 
 test('only a restore sends pages to a bucket whose puts need old values', (t) => {
   for (const settings of [{ history: 2 }, { maxBytes: 1000 }, { indexes: [{}] }]) {
-    t.is(faultOf(pageOf([]), settings), 'bucket b takes no pages');
+    t.is(misfitOf(pageOf([]), settings), 'bucket b takes no pages of puts');
     t.is(faultOf(pageOf([], true), settings), undefined);
   }
   for (const settings of [{ ringTag: 1 }, { merging: {} }, { mirror: {} }])

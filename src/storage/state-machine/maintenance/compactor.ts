@@ -7,7 +7,7 @@
  * 2. A compaction starts only if the disk has space for what it writes before it frees any.
  * 3. The deletion samples survive a restart, except for the last seconds before a crash.
  */
-import { append, type Clock, systemShardId, type Timer } from '../../../base/index.js';
+import { append, type Clock, emptyBytes, systemShardId, type Timer } from '../../../base/index.js';
 import type { DeletionSample, Deletions, Engine, EngineRange } from '../../engine/index.js';
 import { readAllSoundly } from '../records/isolated-reads.js';
 import { SystemKind, systemKey } from '../records/keys.js';
@@ -143,7 +143,7 @@ export class Compactor {
    * compacting into ranges of up to `maxRangeBytes`.
    */
   private async findRanges(): Promise<void> {
-    const { deletions, clock } = this.parts;
+    const { engine, deletions, clock } = this.parts;
     const samples = onceDeleted(deletions.take());
     this.searchedMs = clock.nowMs();
     this.workedMs = 0;
@@ -152,8 +152,16 @@ export class Compactor {
       if (open.length > 0) this.ranges.push(open);
       open = [];
     };
+    // An iterator steps over all tombstones up to the next live key, even past the end of its range. Groups before that
+    // key get no iterator of their own, or a dropped bucket would cost time in proportion to the square of its size.
+    let deletedBelow: Buffer = emptyBytes;
     for (const some of groupsOf(samples)) {
-      if (!(await this.isMostlyDeleted(some))) {
+      const { gte, lt } = rangeOf(some);
+      if (Buffer.compare(deletedBelow, gte) < 0) {
+        const rest = { ...rangeOf(samples), gte };
+        deletedBelow = (await firstKey(engine, rest)) ?? rest.lt;
+      }
+      if (Buffer.compare(deletedBelow, lt) < 0 && !(await this.isMostlyDeleted(some))) {
         close();
         continue;
       }

@@ -17,10 +17,15 @@ function fixture() {
   const clock = new VirtualClock();
   const compacted: string[] = [];
   const room = { freeBytes: Number.POSITIVE_INFINITY, tookMs: 0, rangeBytes: 0 };
+  const iterators = { count: 0 };
   let deletions = new Deletions();
   let compactor: Compactor | undefined;
   const engine: Engine = {
     ...memory,
+    iterate(range) {
+      iterators.count++;
+      return memory.iterate(range);
+    },
     approximateBytes: async () => room.rangeBytes,
     compactRange: (gte, lt) => {
       const from = gte.toString('latin1');
@@ -33,6 +38,7 @@ function fixture() {
     clock,
     compacted,
     room,
+    iterators,
     put: (keys: readonly string[]) =>
       writeChanges(
         engine,
@@ -98,6 +104,18 @@ test('a range of deleted keys is compacted, the keys around it are not', async (
   t.true(isFromTo(f.compacted[0], 'k', 2000, 6000), f.compacted[0]);
   await f.wait(120_000);
   t.is(f.compacted.length, 1, 'once');
+  await f.stop();
+});
+
+test('a long run of tombstones is stepped over a few times, not once for each of its parts', async (t) => {
+  const f = fixture();
+  await f.start();
+  const keys = namesOf('k', 20_000);
+  await f.put([...keys, 'live']);
+  await f.delete(keys);
+  await f.wait(10_000);
+  t.true(isFromTo(f.compacted[0], 'k', 0, 20_000), f.compacted[0]);
+  t.true(f.iterators.count <= 3, `${f.iterators.count} iterators`);
   await f.stop();
 });
 

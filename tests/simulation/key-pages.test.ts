@@ -33,10 +33,10 @@ async function imported({ client }: ClusterScenario, bucket: string, records = r
 
 const allStored = { stored: count, failure: undefined, aside: [] };
 
-function itemsIn(s: ClusterScenario, bucket: string): Promise<ScanItem[]> {
+function itemsIn(s: ClusterScenario, bucket: string, isBulk = true): Promise<ScanItem[]> {
   const collect = async (): Promise<ScanItem[]> => {
     const items: ScanItem[] = [];
-    for await (const item of s.client.raw.scan(bucket, { withExpiry: true, [inBulk]: true })) items.push(item);
+    for await (const item of s.client.raw.scan(bucket, { withExpiry: true, [inBulk]: isBulk })) items.push(item);
     return items;
   };
   return s.wait(collect());
@@ -90,6 +90,29 @@ for (const [cluster, level, operations] of [
     }),
   );
 }
+
+test(
+  'a bulk scan reads from two nodes, and yields what a plain one does',
+  clusterScenario({ shards: 4, seeds: [1] }, async (t, s) => {
+    await s.begin();
+    for (const [name, settings] of Object.entries({ led: {}, free: { mode: 'leaderless', writeQuorum: 3 } })) {
+      await create(s, name, settings);
+      t.deepEqual(await s.wait(imported(s, name)), allStored);
+      const asked = new Set<string>();
+      const { network } = s.cluster;
+      const { watch } = network;
+      network.watch = (passage) => {
+        if (passage.from === s.client.name && passage.message.subject.includes('.scan.')) asked.add(passage.to);
+        return watch(passage);
+      };
+      const items = await itemsIn(s, name);
+      network.watch = watch;
+      t.is(asked.size, 2);
+      t.deepEqual(textsOf(items), textsOf(recordsOf()));
+      t.deepEqual(items, await itemsIn(s, name, false));
+    }
+  }),
+);
 
 test(
   'only the faulty record of a page is put aside, also for a unique index that the client has not heard of',

@@ -19,7 +19,10 @@ export type ScanHooks = {
   readonly [withLifetimes]?: boolean;
   /** Makes the items of a keys-only scan carry `valueBytes`, except those from a node of release 0.2. */
   readonly [withSizes]?: boolean;
-  /** For a scan that reads many keys once: its values do not enter the nodes' caches. Direct client only. */
+  /**
+   * For a scan that reads many keys once: it reads from two nodes at a time, and its values do not enter their caches.
+   * Direct client only.
+   */
   readonly [inBulk]?: boolean;
   /** With `snapshot`, a snapshot that the caller has taken and will release. Direct client only. */
   readonly [inSnapshot]?: { readonly id: string; readonly nodes: readonly NodeId[] };

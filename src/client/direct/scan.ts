@@ -5,6 +5,7 @@
  */
 import { userKeyOf } from '../../base/index.js';
 import { ConsistencyLevel, decodeLease, type ScanPair } from '../../protocol/wire/index.js';
+import type { NodeShards } from './routing-table.js';
 import type { ScanBounds } from './scan-bounds.js';
 import { type ScanContext, type ScanPart, ScanSource, type SourceItem } from './scan-source.js';
 import type { ScanItem } from './types.js';
@@ -23,13 +24,13 @@ export async function* mergedScan<T>(
   const add = (part: ScanPart): void => {
     sources.push(new ScanSource(context, part, (parts) => parts.forEach(add)));
   };
-  const { routes: table, shards, clock, level } = context;
+  const { routes: table, shards, level } = context;
   // If one shard holds the whole range, read from its leader, which saves a follower's ReadIndex round trip.
   const isForLeader = shards.length < table.shards.length && level !== ConsistencyLevel.One;
   const holders = context.snapshot?.nodes;
   if (holders !== undefined) for (const node of holders) add({ routes: [], bounds, replica: table.link(node) });
   else if (isForLeader || context.node !== undefined) add({ routes: shards, bounds });
-  else for (const { link, routes } of table.cover(shards, clock.nowMs())) add({ routes, bounds, replica: link });
+  else for (const { link, routes } of coverOf(context)) add({ routes, bounds, replica: link });
   let isReady = false;
   let filled = 0;
   try {
@@ -54,6 +55,22 @@ export async function* mergedScan<T>(
   } finally {
     context.progress.end();
   }
+}
+
+/**
+ * A source has one page in flight, and its node reads the keys and then the values of that page. A bulk scan therefore
+ * gets two sources even if one node has all shards. More would each walk the whole index for ever fewer keys.
+ */
+function coverOf({ routes: table, shards, clock, isBulk }: ScanContext): readonly NodeShards[] {
+  const nodes = table.cover(shards, clock.nowMs());
+  if (isBulk !== true || nodes.length > 1) return nodes;
+  // Ties rotate between calls, so the halves go to different nodes if there are several.
+  return [0, 1].flatMap((half) =>
+    table.cover(
+      shards.filter((_, at) => at % 2 === half),
+      clock.nowMs(),
+    ),
+  );
 }
 
 /** Copies the public fields, because a decoded pair also has internal ones. */

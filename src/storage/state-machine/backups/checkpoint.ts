@@ -245,7 +245,7 @@ export class Checkpoint {
             const text = nameOf(keyNameOf(key));
             if (leases.hanging.has(text) || settled.has(text)) return undefined;
           }
-          if (maxBytes >= maxPlainLineBytes && lines.addPlain(key, value)) return undefined;
+          if (maxBytes >= maxPlainLineBytes && lines.addPlain(key, value, facts.timeMs)) return undefined;
           return this.lineOfKey(keyNameOf(key), decodeValue(value), undefined, since !== undefined);
         });
       }

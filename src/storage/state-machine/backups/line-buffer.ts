@@ -1,5 +1,7 @@
 /** Collects the lines of one piece of a checkpoint as bytes. */
-import { bucketOfDataKey, dataHeaderBytes } from '../records/keys.js';
+import { isUtf8 } from 'node:buffer';
+import { isOrderedKey } from '../../../base/index.js';
+import { bucketOfDataKey, dataHeaderBytes, userKeyOfDataKey } from '../records/keys.js';
 import {
   checksumBytes,
   expiryOfValueAt,
@@ -10,17 +12,22 @@ import {
 
 const minCapacity = 4096;
 /** More than the field names, the punctuation and the numbers of a plain line. */
-const frameBytes = 96;
+const frameBytes = 128;
 /** A longer value is converted faster by native code. */
 const maxPlainBytes = 4096;
 export const maxPlainLineBytes = 2 * maxPlainBytes + frameBytes;
-const [quote, backslash, zero] = [0x22, 0x5c, 0x30];
+const [quote, backslash, zero, openingBrace] = [0x22, 0x5c, 0x30, 0x7b];
 
-/** 1 for the bytes that JSON has as they are, 2 for those that need only a backslash, and 0 for all others. */
-const widths = Uint8Array.from({ length: 256 }, (_, byte) => {
-  if (byte === quote || byte === backslash) return 2;
-  return byte >= 0x20 && byte < 0x80 ? 1 : 0;
-});
+const base64Digits = Buffer.from('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/');
+const padding = 0x3d;
+
+/** 1 for the bytes below `end` that JSON has as they are, 2 for those that need only a backslash, and 0 for all others. */
+const widthsBelow = (end: number): Uint8Array =>
+  Uint8Array.from({ length: 256 }, (_, byte) => {
+    if (byte === quote || byte === backslash) return 2;
+    return byte >= 0x20 && byte < end ? 1 : 0;
+  });
+const [asciiWidths, utf8Widths] = [widthsBelow(0x80), widthsBelow(0x100)];
 
 function writeAscii(bytes: Buffer, start: number, text: string): number {
   for (let at = 0; at < text.length; at++) bytes[start + at] = text.charCodeAt(at);
@@ -34,8 +41,8 @@ function writeNumber(bytes: Buffer, start: number, number: number): number {
   return end;
 }
 
-/** Writes the inside of a JSON string, and returns the offset after it, or -1 unless the source is printable ASCII. */
-function writeEscaped(bytes: Buffer, start: number, source: Buffer, from: number, to: number): number {
+/** Writes the inside of a JSON string, and returns the offset after it, or -1 at a byte of width 0. */
+function writeEscaped(bytes: Buffer, start: number, source: Buffer, from: number, to: number, widths: Uint8Array) {
   let at = start;
   for (let next = from; next < to; next++) {
     const byte = source[next] as number;
@@ -45,6 +52,32 @@ function writeEscaped(bytes: Buffer, start: number, source: Buffer, from: number
     bytes[at++] = byte;
   }
   return at;
+}
+
+function writeBase64(bytes: Buffer, start: number, source: Buffer, from: number, to: number): number {
+  let at = start;
+  for (let next = from; next < to; next += 3) {
+    const second = next + 1 < to ? (source[next + 1] as number) : 0;
+    const third = next + 2 < to ? (source[next + 2] as number) : 0;
+    const bits = ((source[next] as number) << 16) | (second << 8) | third;
+    bytes[at++] = base64Digits[bits >> 18] as number;
+    bytes[at++] = base64Digits[(bits >> 12) & 63] as number;
+    bytes[at++] = next + 1 < to ? (base64Digits[(bits >> 6) & 63] as number) : padding;
+    bytes[at++] = next + 2 < to ? (base64Digits[bits & 63] as number) : padding;
+  }
+  return at;
+}
+
+/**
+ * Continues a field after its name, as text or as base64, up to the closing quote. Returns the offset there, or -1 for
+ * text with a control character.
+ */
+function writeField(bytes: Buffer, start: number, source: Buffer, from: number, to: number): number {
+  const textAt = writeAscii(bytes, start, '":"');
+  const end = writeEscaped(bytes, textAt, source, from, to, asciiWidths);
+  if (end >= 0) return end;
+  if (isUtf8(source.subarray(from, to))) return writeEscaped(bytes, textAt, source, from, to, utf8Widths);
+  return writeBase64(bytes, writeAscii(bytes, start, 'B64":"'), source, from, to);
 }
 
 export class LineBuffer {
@@ -65,22 +98,27 @@ export class LineBuffer {
 
   /**
    * The fast path for most keys: adds what `keyLine` returns, straight from the engine's pair. Adds nothing and returns
-   * false unless key and value are printable ASCII, and the value is short and has neither a TTL nor a history.
+   * false if the value is long, has a history or has expired by `nowMs`, if a text has a control character, or if
+   * the key has the prefix of an ordered bucket.
    */
-  addPlain(dataKey: Buffer, encoded: Buffer): boolean {
+  addPlain(dataKey: Buffer, encoded: Buffer, nowMs: number): boolean {
     const trailerBytes = valueTrailerBytesAt(encoded, 0);
+    const expiresAtMs = expiryOfValueAt(encoded, 0);
     const size = dataKey.length + encoded.length;
-    if (size > maxPlainBytes || trailerBytes > checksumBytes || expiryOfValueAt(encoded, 0) !== 0) return false;
+    if (size > maxPlainBytes || trailerBytes > checksumBytes || (expiresAtMs > 0 && expiresAtMs <= nowMs)) return false;
+    if (dataKey[dataHeaderBytes] === openingBrace && isOrderedKey(userKeyOfDataKey(dataKey))) return false;
     this.reserve(2 * size + frameBytes);
     const { bytes } = this;
     let at = writeNumber(bytes, writeAscii(bytes, this.length, '{"bucket":'), bucketOfDataKey(dataKey));
-    at = writeEscaped(bytes, writeAscii(bytes, at, ',"key":"'), dataKey, dataHeaderBytes, dataKey.length);
+    at = writeField(bytes, writeAscii(bytes, at, ',"key'), dataKey, dataHeaderBytes, dataKey.length);
     if (at < 0) return false;
     at = writeNumber(bytes, writeAscii(bytes, at, '","revision":'), revisionOfValueAt(encoded, 0));
-    at = writeAscii(bytes, at, ',"value":"');
-    at = writeEscaped(bytes, at, encoded, valueHeaderBytesAt(encoded, 0), encoded.length - trailerBytes);
+    at = writeAscii(bytes, at, ',"value');
+    at = writeField(bytes, at, encoded, valueHeaderBytesAt(encoded, 0), encoded.length - trailerBytes);
     if (at < 0) return false;
-    this.length = writeAscii(bytes, at, '"}\n');
+    bytes[at++] = quote;
+    if (expiresAtMs > 0) at = writeNumber(bytes, writeAscii(bytes, at, ',"expiresAtMs":'), expiresAtMs);
+    this.length = writeAscii(bytes, at, '}\n');
     this.records++;
     return true;
   }

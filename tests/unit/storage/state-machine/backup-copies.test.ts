@@ -79,10 +79,15 @@ test('the fast path writes the same lines as the general one', async (t) => {
     ...texts.map((key) => ({ key, value: '' })),
     ...texts.map((value, at) => ({ key: `k${at}`, value })),
     ...[4000, 4090, 5000].map((length) => ({ key: `long-${length}`, value: '"'.repeat(length) })),
+    ...['\xff', '\xff\x00\xfe', '\x80\x01\x02\x03', '\xc3\xa9"', '\xc3\xa9\n', '\xed\xa0\x80', '\xe2\x80\xa8'].map(
+      (bytes) => ({ key: bytes, value: bytes }),
+    ),
+    { key: 'timed', value: 'v', expiresAtMs: 2 ** 47 },
+    { key: 'over', value: 'v', expiresAtMs: 2 },
     { key: 'far', kind: CommandKind.Restore, revision: 10 ** 14 - 2 },
     ...['before', 'power', 'after'].map((key) => ({ key, value: '{"path":"c:\\"}' })),
   ];
-  const fixture = await started(t, { commands });
+  const fixture = await started(t, { commands, timeMs: 1000 });
   await takeCopy(fixture);
   const textOf = async (maxBytes: number): Promise<string> => {
     let text = '';
@@ -95,7 +100,7 @@ test('the fast path writes the same lines as the general one', async (t) => {
     return text;
   };
   const general = await textOf(maxPlainLineBytes - 1);
-  t.is(general.split('\n').length - 1, commands.length - 1);
+  t.is(general.split('\n').length - 1, commands.length - 2);
   t.is(await textOf(maxPlainLineBytes), general);
 });
 

@@ -23,8 +23,9 @@ export class LatestLines {
 
   /** Whether the line is the latest for its key. Call it once per line. */
   take(line: Line): boolean {
+    if (this.isNewest && this.older === 0) return true;
     const key = keyIn(line);
-    if (key === undefined || (this.isNewest && this.older === 0)) return true;
+    if (key === undefined) return true;
     const holds = this.isNewest || !this.isCovered(line.bucket, key);
     if (holds && this.older > 0) this.known.add(line.bucket, key);
     return holds;

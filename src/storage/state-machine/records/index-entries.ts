@@ -30,15 +30,15 @@ const headKind = 3;
 const headBytes = 17;
 const smallEntry = Buffer.of(smallKind);
 
-/** The entry for a stored value, in a shard at this feature level. */
-export function indexEntryOf(encoded: Buffer, featureLevel: number): Buffer {
+/** The entry for the stored value at `at`, in a shard at this feature level. */
+export function indexEntryOf(bytes: Buffer, featureLevel: number, at = 0, length = bytes.length): Buffer {
   if (!supports(featureLevel, 'valueHeads')) return indexValue;
-  if (encoded.length < minHeadedBytes) return smallEntry;
+  if (length < minHeadedBytes) return smallEntry;
   const entry = Buffer.allocUnsafe(headBytes);
   entry[0] = headKind;
-  writeU48(entry, revisionOfValueAt(encoded, 0), 1);
-  writeU48(entry, expiryOfValueAt(encoded, 0), 7);
-  writeU32(entry, encoded.length, 13);
+  writeU48(entry, revisionOfValueAt(bytes, at), 1);
+  writeU48(entry, expiryOfValueAt(bytes, at), 7);
+  writeU32(entry, length, 13);
   return entry;
 }
 

@@ -189,14 +189,18 @@ export function indexKey(bucketId: BucketId, key: Buffer): Buffer {
 /** Views of `scratch`, by length. */
 const scratchViews: Buffer[] = [];
 
-/** The index key of a data key. It is valid only until the next call into this file, which saves an allocation. */
-export function transientIndexKeyOf(storedKey: Buffer): Buffer {
-  const length = storedKey.length - dataHeaderBytes + indexHeaderBytes;
-  if (length > shortBytes) return indexKey(bucketOfDataKey(storedKey), userKeyOfDataKey(storedKey));
+/**
+ * The index key of the data key at `from`. It is valid only until the next call into this file, which saves an
+ * allocation.
+ */
+export function transientIndexKeyOf(bytes: Buffer, from = 0, dataBytes = bytes.length): Buffer {
+  const length = dataBytes - dataHeaderBytes + indexHeaderBytes;
+  const bucketId = bucketOfDataKey(bytes, from);
+  if (length > shortBytes) return indexKey(bucketId, bytes.subarray(from + dataHeaderBytes, from + dataBytes));
   scratch[0] = indexTag;
-  writeU16(scratch, bucketOfDataKey(storedKey), 1);
+  writeU16(scratch, bucketId, 1);
   for (let at = indexHeaderBytes; at < length; at++) {
-    scratch[at] = storedKey[at + dataHeaderBytes - indexHeaderBytes] as number;
+    scratch[at] = bytes[from + at + dataHeaderBytes - indexHeaderBytes] as number;
   }
   scratchViews[length] ??= scratch.subarray(0, length);
   return scratchViews[length];

@@ -5,7 +5,7 @@
 import { mapKey } from '../../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import { IndexChanges } from '../indexes/index-changes.js';
-import type { GatheredValues } from '../values/value-table.js';
+import type { GatheredValues } from '../values/gathered-values.js';
 
 /** The approximate memory of a pending pair, besides its bytes. */
 const mutationOverheadBytes = 64;

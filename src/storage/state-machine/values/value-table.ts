@@ -12,7 +12,8 @@
  *    together with its value.
  *
  * A gathering is written in ring order, which is the engine's key order, because inserting adjacent keys into the
- * memtable takes fewer steps. It is copied into its batch incrementally, since thousands of records take milliseconds.
+ * memtable takes fewer steps. For the same reason, the entries of the ordered index follow in a second pass, in the
+ * order of arrival. A gathering is copied into its batch incrementally, since thousands of records take milliseconds.
  * A record that is mutated meanwhile is copied first, so that the batch has the state at the start of the write.
  *
  * A *reference* locates a key's record, and 0 means none. It is valid until the next call that may add a record.
@@ -26,8 +27,8 @@ import { indexEntryOf, minHeadedBytes } from '../records/index-entries.js';
 import {
   bucketOfDataKey,
   dataKeyBytes,
-  indexKey,
   ringOfDataKey,
+  transientIndexKeyOf,
   userKeyOfDataKey,
   writeDataKey,
 } from '../records/keys.js';
@@ -42,6 +43,7 @@ import {
   valueTrailerBytesAt,
   writeValue,
 } from '../records/stored-values.js';
+import { GatheredValues, type Writing, Written } from './gathered-values.js';
 import { KeptRecords } from './kept-records.js';
 import { KeySlots } from './key-slots.js';
 import { copyOf, RecordFlag, recordBytes, type Segment, ValueArena, wordOf } from './value-arena.js';
@@ -49,33 +51,8 @@ import { copyOf, RecordFlag, recordBytes, type Segment, ValueArena, wordOf } fro
 /** A 32-bit ring position, combined with an index below this limit, fits exactly into a double. */
 const maxSorted = 2 ** 21;
 const noOrder = new Float64Array(0);
-
-/** The progress of copying a gathering into a batch. */
-type Writing = {
-  readonly batch: EngineBatch;
-  /** The shard's feature level, which determines the format of the ordered index entries. */
-  readonly featureLevel: number;
-  /** For each record of the gathering, whether it is in the batch. */
-  readonly isWritten: Uint8Array;
-  /** Sorted numbers that combine ring position and record index, for up to `maxSorted` records at a time. */
-  order: Float64Array;
-  /** The number of records visited so far. */
-  next: number;
-};
-
-/** A gathering: mutations in memory that will be written to the engine together. Created by `ValueTable.gathering`. */
-export class GatheredValues {
-  /** The references of the records. An entry is 0 once its record has left the gathering. */
-  readonly references: number[] = [];
-  /** The total size of all records that were added, including their headers. */
-  bytes = 0;
-  /** The number of keys that the ordered index may lack. */
-  added = 0;
-  /** Set once writing has started. Nothing may be added afterwards. */
-  writing: Writing | undefined;
-
-  constructor(readonly number: number) {}
-}
+/** This many index entries take about as long to write as one value. */
+const entriesPerValue = 2;
 
 export class ValueTable {
   private readonly arena: ValueArena;
@@ -376,8 +353,8 @@ export class ValueTable {
 
   /** Starts copying the gathering, as it is now, into the batch. Later mutations must go into another gathering. */
   beginWriting(gathered: GatheredValues, batch: EngineBatch, featureLevel: number): void {
-    const isWritten = new Uint8Array(gathered.references.length);
-    gathered.writing = { batch, featureLevel, isWritten, order: noOrder, next: 0 };
+    const written = new Uint8Array(gathered.references.length);
+    gathered.writing = { batch, featureLevel, written, order: noOrder, next: 0, lackingEntries: 0, nextEntry: 0 };
   }
 
   /** Puts up to `count` more records into the batch, and returns the unused part of `count`. */
@@ -390,9 +367,13 @@ export class ValueTable {
       const at = writing.next % maxSorted;
       const start = writing.next - at;
       if (at === 0) writing.order = this.inOrder(references, start);
-      this.writeRecord(gathered, writing, start + ((writing.order[at] as number) % maxSorted));
+      this.writeValue(gathered, writing, start + ((writing.order[at] as number) % maxSorted));
     }
-    return count - (end - begin);
+    let left = count - (end - begin);
+    for (; left > 0 && writing.lackingEntries > 0; writing.nextEntry++) {
+      if (this.writeEntry(gathered, writing, writing.nextEntry)) left -= 1 / entriesPerValue;
+    }
+    return Math.floor(left);
   }
 
   private inOrder(references: readonly number[], start: number): Float64Array {
@@ -403,26 +384,34 @@ export class ValueTable {
     return order.sort();
   }
 
-  private writeRecord(
-    { references }: GatheredValues,
-    { batch, featureLevel, isWritten }: Writing,
-    place: number,
-  ): void {
+  private writeValue({ references }: GatheredValues, writing: Writing, place: number): void {
+    const { batch, written } = writing;
     const reference = references[place] as number;
-    if (reference === 0 || isWritten[place] === 1) return;
-    isWritten[place] = 1;
+    if (reference === 0 || written[place] !== Written.Nothing) return;
     const segment = this.arena.segmentOf(reference);
     const word = wordOf(reference);
-    if (segment.has(word, RecordFlag.Deleted)) {
-      batch.delete(segment.dataKey(word));
-      batch.delete(indexKeyOf(segment, word));
-    } else {
-      const encoded = segment.encoded(word);
-      batch.put(segment.dataKey(word), encoded);
-      if (segment.has(word, RecordFlag.Added) || encoded.length >= minHeadedBytes)
-        batch.put(indexKeyOf(segment, word), indexEntryOf(encoded, featureLevel));
-    }
+    const isDeleted = segment.has(word, RecordFlag.Deleted);
+    if (isDeleted) batch.delete(segment.dataKey(word));
+    else batch.put(segment.dataKey(word), segment.encoded(word));
+    const hasEntry = isDeleted || segment.has(word, RecordFlag.Added) || segment.encodedBytes(word) >= minHeadedBytes;
+    written[place] = hasEntry ? Written.Value : Written.All;
+    if (hasEntry) writing.lackingEntries++;
     segment.unset(word, RecordFlag.Added);
+  }
+
+  /** Puts or deletes the record's entry in the ordered index. Returns false if there was none to write. */
+  private writeEntry({ references }: GatheredValues, writing: Writing, place: number): boolean {
+    const { batch, featureLevel, written } = writing;
+    if (written[place] !== Written.Value) return false;
+    written[place] = Written.All;
+    writing.lackingEntries--;
+    const reference = references[place] as number;
+    const segment = this.arena.segmentOf(reference);
+    const word = wordOf(reference);
+    const key = transientIndexKeyOf(segment.bytes, segment.keyAt(word), segment.keyBytes(word));
+    if (segment.has(word, RecordFlag.Deleted)) batch.delete(key);
+    else batch.put(key, indexEntryOf(segment.bytes, featureLevel, segment.valueAt(word), segment.encodedBytes(word)));
+    return true;
   }
 
   /** Called before a record changes. If its gathering is being written, the record is first copied into the batch. */
@@ -433,7 +422,9 @@ export class ValueTable {
     const number = segment.gathering(word);
     if (number === 0) return;
     const gathered = this.gathered(number);
-    if (gathered.writing !== undefined) this.writeRecord(gathered, gathered.writing, segment.place(word));
+    if (gathered.writing === undefined) return;
+    this.writeValue(gathered, gathered.writing, segment.place(word));
+    this.writeEntry(gathered, gathered.writing, segment.place(word));
   }
 
   private ringOfRecord(reference: number): number {
@@ -483,6 +474,3 @@ export class ValueTable {
     this.keys.remove(reference);
   }
 }
-
-const indexKeyOf = (segment: Segment, word: number): Buffer =>
-  indexKey(bucketOfDataKey(segment.bytes, segment.keyAt(word)), userKeyOfDataKey(segment.dataKey(word)));

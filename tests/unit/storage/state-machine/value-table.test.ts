@@ -15,7 +15,8 @@ import {
   userKeyOfIndexKey,
 } from '../../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, valueIn } from '../../../../src/storage/state-machine/records/stored-values.js';
-import { type GatheredValues, ValueTable } from '../../../../src/storage/state-machine/values/value-table.js';
+import type { GatheredValues } from '../../../../src/storage/state-machine/values/gathered-values.js';
+import { ValueTable } from '../../../../src/storage/state-machine/values/value-table.js';
 import { fc } from '../../../support/fast-check.js';
 
 const one = bucketId(1);

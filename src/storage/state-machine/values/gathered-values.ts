@@ -1,0 +1,35 @@
+/** The unwritten mutations of the `ValueTable` that go into one batch. */
+import type { EngineBatch } from '../../engine/index.js';
+
+/** The progress of copying a gathering into a batch. */
+export type Writing = {
+  readonly batch: EngineBatch;
+  /** The shard's feature level, which determines the format of the ordered index entries. */
+  readonly featureLevel: number;
+  /** For each record of the gathering, how much of it is in the batch. */
+  readonly written: Uint8Array;
+  /** Sorted numbers that combine ring position and record index, for up to `maxSorted` records at a time. */
+  order: Float64Array;
+  /** The number of records visited so far. */
+  next: number;
+  /** The number of records whose index entry is still to be written. */
+  lackingEntries: number;
+  /** The number of records that the second pass has visited. */
+  nextEntry: number;
+};
+
+export const Written = { Nothing: 0, Value: 1, All: 2 } as const;
+
+/** A gathering: mutations in memory that will be written to the engine together. Created by `ValueTable.gathering`. */
+export class GatheredValues {
+  /** The references of the records. An entry is 0 once its record has left the gathering. */
+  readonly references: number[] = [];
+  /** The total size of all records that were added, including their headers. */
+  bytes = 0;
+  /** The number of keys that the ordered index may lack. */
+  added = 0;
+  /** Set once writing has started. Nothing may be added afterwards. */
+  writing: Writing | undefined;
+
+  constructor(readonly number: number) {}
+}

@@ -1,10 +1,11 @@
 /**
  * Periodically moves replicas and leaders towards the placement in the map. It runs more often while there are steps to
- * take.
+ * take, and at the next tick when a move has advanced.
  */
-import type { Clock, Logger, NodeId } from '../../../base/index.js';
-import type { ShardReport } from '../../../protocol/wire/index.js';
+import type { Clock, Logger, NodeId, ShardId } from '../../../base/index.js';
+import { type ClusterMap, isMoving, type ShardReport } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
+import { allShards } from '../map/local-map.js';
 import { balanceLeaders } from './balance.js';
 import type { Replicas } from './replicas.js';
 
@@ -27,6 +28,9 @@ export type PlacementParts = {
 
 export class Placement {
   private dueMs = 0;
+  private moving: readonly ShardId[] = [];
+  /** The result of `stagesOfMoves` at the last tick. */
+  private stages = '';
 
   constructor(private readonly parts: PlacementParts) {}
 
@@ -35,12 +39,28 @@ export class Placement {
   }
 
   /** Brings the next step forward, because the map has changed. */
-  onMap(): void {
+  onMap(map: ClusterMap): void {
+    this.moving = allShards(map).flatMap((shard) => (isMoving(shard) ? [shard.id] : []));
     this.dueMs = Math.min(this.dueMs, this.parts.clock.nowMs() + soonMs);
+  }
+
+  /** Describes what the next step of each move that is led here waits for. */
+  private stagesOfMoves(): string {
+    let stages = '';
+    for (const shardId of this.moving) {
+      const raft = this.parts.groups.get(shardId)?.raft;
+      if (raft?.isLeader !== true || !raft.isConfigurationCommitted) continue;
+      const following = raft.configuration.learners.filter((id) => raft.progressOf(id)?.state === 'replicate');
+      stages += `${shardId} ${raft.configurationIndex} ${following.length};`;
+    }
+    return stages;
   }
 
   check(nowMs: number): void {
     const { logger, groups, replicas, isUnfit, onReports } = this.parts;
+    const stages = this.stagesOfMoves();
+    if (stages !== this.stages) this.dueMs = nowMs;
+    this.stages = stages;
     // A stopping node already transfers its leaderships to any replica that can take them.
     if (nowMs < this.dueMs || groups.isParting) return;
     const hasChanged = replicas.step(nowMs);

@@ -17,6 +17,7 @@ import {
   type AdminAnswer,
   type AdminRequest,
   adminSubject,
+  isMoving,
   levelOf,
   type ReplicaDifference,
   type ShardComparisons,
@@ -32,7 +33,7 @@ import { LedShard } from './led-shard.js';
 
 /** The maximum number of concurrent comparisons. Each one pins an engine snapshot from when it began. */
 const maxAtOnce = 4;
-/** How long a periodic comparison waits for the digests that other leaders begin. They may follow without a gap. */
+/** How long a periodic comparison waits for moves, and for the digests that other leaders begin. They may follow without a gap. */
 const maxDelayMs = 12 * 3_600_000;
 const checkIntervalMs = 1000;
 /** The polling interval while a comparison is running or queued. */
@@ -83,9 +84,10 @@ export class Comparisons {
     const waiting = this.led.waiting(nowMs, ({ dueMs }) => dueMs);
     // Digests share one rate, so several at once end no sooner, and each keeps old write buffers and table indexes in
     // memory. A periodic comparison therefore waits for the digests on this node, whichever leader began them.
+    // It also waits while replicas move, because a digest costs each replica as much as sending a snapshot.
     const ordered = waiting.filter(([, { isOrdered }]) => isOrdered);
     const isOverdue = running.size === 0 && waiting.some(([, { dueMs }]) => nowMs - dueMs >= maxDelayMs);
-    const mustWait = this.parts.store.digests.isBusy && !isOverdue;
+    const mustWait = (this.parts.store.digests.isBusy || maps.current.shards.some(isMoving)) && !isOverdue;
     const next = ordered.length > 0 || mustWait ? ordered : waiting.slice(0, 1);
     for (const [, shard] of next.slice(0, Math.max(0, maxAtOnce - running.size))) shard.begin(nowMs);
     this.lookMs = nowMs + (running.size + waiting.length > 0 ? busyCheckIntervalMs : checkIntervalMs);

@@ -59,6 +59,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
   const t5 = (data: Buffer): void => {
     if (decodeCommandBatch(data).featureLevel !== level) throw new Error('the entry names its level');
   };
+  const current = { level, shards: [{ leaving: [] as string[] }] };
   const parts = {
     bus: new LocalBus(clock),
     clock,
@@ -72,7 +73,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
       },
       damage: { reasonOf: () => undefined },
     },
-    maps: { isFounded: true, featureLevel: level, current: { level }, arcOf: () => arc },
+    maps: { isFounded: true, featureLevel: level, current, arcOf: () => arc },
     groups: groupsOf(groups),
     options: { cluster: 'test' },
     onOutvoted: () => {},
@@ -84,7 +85,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
       await clock.advance(stepMs);
     }
   };
-  return { clock, comparisons, groups, times, run, most: () => mostAtOnce };
+  return { clock, comparisons, groups, times, run, current, most: () => mostAtOnce };
 }
 
 test('each shard is compared within the first hour, then every 12 to 24 hours, spread over time', async (t) => {
@@ -125,6 +126,17 @@ test("periodic comparisons wait 12 hours at most for other leaders' digests", as
   await run(3 * hourMs, 60_000);
   t.is(times.size, 4);
   t.is(most(), 1);
+});
+
+test('periodic comparisons wait while a replica moves, and requested ones do not', async (t) => {
+  const { times, run, comparisons, current } = fixture(4);
+  current.shards = [{ leaving: ['n2'] }];
+  comparisons.tell([shardId(1)]);
+  await run(2 * hourMs, 60_000);
+  t.deepEqual([...times.keys()], [shardId(1)]);
+  current.shards = [{ leaving: [] }];
+  await run(hourMs / 4, 60_000);
+  t.is(times.size, 4);
 });
 
 test('requested comparisons run first and at once, four at a time, and are reported until they are done', async (t) => {

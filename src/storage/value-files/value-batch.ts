@@ -23,10 +23,12 @@ type Callback = (error: Error | undefined) => void;
 export class ValueBatch implements EngineBatch {
   private readonly inTree: EngineBatch;
   /**
-   * The values for a value file, indexed by key. Their pointers are added to the batch last, and must not undo later
-   * changes of the same keys.
+   * The values for a value file. Their pointers are added to the batch last, and must not undo later changes of the same
+   * keys.
    */
-  private apart: { readonly chunk: Chunk; readonly byKey: Map<string, ChunkValue> } | undefined;
+  private chunk: Chunk | undefined;
+  /** The values of `chunk` by key. It is not needed while the keys ascend, as those of a snapshot do. */
+  private byKey: Map<string, ChunkValue> | undefined;
   private mayMakeGarbage = false;
 
   constructor(
@@ -39,7 +41,7 @@ export class ValueBatch implements EngineBatch {
   }
 
   get size(): number {
-    return this.inTree.size + (this.apart?.chunk.values.length ?? 0);
+    return this.inTree.size + (this.chunk?.values.length ?? 0);
   }
 
   put(key: Buffer, value: Buffer): void {
@@ -56,7 +58,11 @@ export class ValueBatch implements EngineBatch {
   private noteChange(key: Buffer): boolean {
     if (!this.parts.rules.isInRanges(key)) return false;
     this.mayMakeGarbage = true;
-    const earlier = this.apart?.byKey.get(mapKey(key));
+    const values = this.chunk?.values;
+    if (values === undefined) return true;
+    if (this.byKey === undefined && Buffer.compare(key, (values.at(-1) as ChunkValue).key) > 0) return true;
+    this.byKey ??= new Map(values.map((value) => [mapKey(value.key), value]));
+    const earlier = this.byKey.get(mapKey(key));
     if (earlier !== undefined) earlier.isReplaced = true;
     return true;
   }
@@ -71,12 +77,13 @@ export class ValueBatch implements EngineBatch {
       const compressed = compression.compress(value);
       if (compressed.length <= maxCompressedShare * value.length) stored = compressed;
     }
-    this.apart ??= { chunk: new Chunk(this.pool), byKey: new Map() };
-    this.apart.byKey.set(mapKey(key), this.apart.chunk.add(key, stored, stored !== value, sealOf(value)));
+    this.chunk ??= new Chunk(this.pool);
+    const added = this.chunk.add(key, stored, stored !== value, sealOf(value));
+    this.byKey?.set(mapKey(key), added);
     return true;
   }
 
   write(sync: boolean, callback: Callback): void {
-    this.submit({ inTree: this.inTree, chunk: this.apart?.chunk, mayMakeGarbage: this.mayMakeGarbage }, sync, callback);
+    this.submit({ inTree: this.inTree, chunk: this.chunk, mayMakeGarbage: this.mayMakeGarbage }, sync, callback);
   }
 }

@@ -93,6 +93,18 @@ test('only a large tree gives up small values, and only incompressible ones that
   t.false(await isApart(largeTreeBytes, 'd', 'some text '.repeat(30)));
 });
 
+test('the last change of a key in a batch counts, whether or not the keys before it ascend', (t) =>
+  over(new Tree(largeTreeBytes), {}, async (engine) => {
+    const again: Change[] = [
+      [keyOf(3), 'short'],
+      [keyOf(0), undefined],
+      [keyOf(4), noise('')],
+      [keyOf(4), undefined],
+    ];
+    await writeChanges(engine, [...changesOf(0, 4), ...again]);
+    t.deepEqual(await getValues(engine, [0, 1, 3, 4].map(keyOf)), [undefined, noise('1'), 'short', undefined]);
+  }));
+
 test('a tree that has grown receives an eighth of the bytes, and is not measured for every batch', (t) => {
   const tree = new Tree(0);
   // The tree is measured once in 1,000 values.

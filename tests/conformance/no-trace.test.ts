@@ -6,7 +6,7 @@ import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import { CommandKind } from '../../src/protocol/wire/index.js';
-import { engineTypes, openEngine } from '../../src/storage/engine/index.js';
+import { type EnginePair, engineTypes, openEngine } from '../../src/storage/engine/index.js';
 import { StateMachine } from '../../src/storage/state-machine/index.js';
 import { configuration, entryAt, MemoryFiles, theShard, wholeRing } from '../support/store-fixture.js';
 
@@ -47,7 +47,7 @@ for (const type of engineTypes) {
     const held: string[] = [];
     const iterator = engine.iterate(all);
     for (;;) {
-      const pairs = await new Promise<readonly (readonly [Buffer, Buffer])[]>((resolve, reject) => {
+      const pairs = await new Promise<readonly EnginePair[]>((resolve, reject) => {
         iterator.next(100, (error, some) => (error === undefined ? resolve(some) : reject(error)));
       });
       if (pairs.length === 0) break;

@@ -6,7 +6,7 @@ import test from '#ava';
 import { type BucketId, emptyBytes, levelFor, newestFeatureLevel } from '../../src/base/index.js';
 import type { Leaderless, LeaderlessBucket } from '../../src/node/leaderless/index.js';
 import { OperationKind, type ScanPage, type ScanRequest } from '../../src/protocol/wire/index.js';
-import type { Engine } from '../../src/storage/engine/index.js';
+import type { Engine, EnginePair } from '../../src/storage/engine/index.js';
 import { PageBudget } from '../../src/storage/state-machine/index.js';
 import { isDataKey } from '../../src/storage/state-machine/records/keys.js';
 import { type Asked, askAt, copiesRest } from './leaderless-scenario.js';
@@ -43,7 +43,7 @@ async function cool(s: Scenario, node: SimNode): Promise<{ largeValues: number }
     engine.getMany.bind(engine),
     engine.iterate({ gte: Buffer.from('d'), lt: Buffer.from('e') }),
   ];
-  const pairs = new Promise<readonly (readonly [Buffer, Buffer])[]>((resolve) =>
+  const pairs = new Promise<readonly EnginePair[]>((resolve) =>
     node.life?.run(() => iterator.next(1000, (_, found) => resolve(found))),
   );
   for (const [key] of await s.wait(pairs)) Reflect.get(store, 'values').forget(key);

@@ -43,9 +43,12 @@ export type EngineRange = {
   readonly firstBytesOnly?: boolean;
   /** A hint of how many bytes are worth reading ahead. */
   readonly readAheadBytes?: number;
+  /** If set, a pair whose value comes from a value file has `bytesInTree`. */
+  readonly withBytesInTree?: boolean;
 };
 
-export type EnginePair = readonly [key: Buffer, value: Buffer];
+/** `bytesInTree` is the size of the pointer that the tree holds in place of the value. */
+export type EnginePair = readonly [key: Buffer, value: Buffer, bytesInTree?: number];
 
 export type EngineIterator = {
   /** Returns up to `count` further pairs. The result is empty only when the range is exhausted. */

@@ -140,12 +140,14 @@ export class ValueReads {
       const page = pointers.length === pairs.length ? pairs : pairs.slice(0, pointers.length);
       held = pairs.slice(page.length);
       if (pointers.every((pointer) => pointer === undefined)) return callback(undefined, page);
-      this.readAll(pointers, Number.POSITIVE_INFINITY, (error, values) =>
-        callback(
-          error,
-          error === undefined ? page.map(([key, shown], at) => [key, (values[at] as Buffer | undefined) ?? shown]) : [],
-        ),
-      );
+      this.readAll(pointers, Number.POSITIVE_INFINITY, (error, values) => {
+        const resolved = (pair: EnginePair, at: number): EnginePair => {
+          const value = values[at] as Buffer | undefined;
+          if (value === undefined) return pair;
+          return range.withBytesInTree === true ? [pair[0], value, pair[1].length] : [pair[0], value];
+        };
+        callback(error, error === undefined ? page.map(resolved) : []);
+      });
     };
     return {
       next: (count, callback) => {

@@ -4,7 +4,8 @@
  * 1. A value that has its own checksum is verified against it.
  * 2. Any other pair is also looked up by its key, and must equal what the iterator returned.
  * 3. A damaged block may also hide keys, so one key per block is looked up. This relies on blocks holding adjacent
- *    keys, which they do after compaction.
+ *    keys, which they do after compaction. A block holds many more pointers than values, so an iterator with
+ *    `withBytesInTree` saves most of these lookups.
  *
  * A key that was written since the iterator was created differs without being damaged. It is then read again both ways
  * at a single moment, and only those results must agree. An old value without a checksum is then accepted as the
@@ -34,7 +35,7 @@ export class PairCheck {
       const [key, value] = pair;
       if (before !== undefined && Buffer.compare(before, key) >= 0) throw unreadable('keys are out of order');
       before = key;
-      this.passedBytes += key.length + value.length;
+      this.passedBytes += key.length + (pair[2] ?? value.length);
       if (!isDataKey(key) || (isWellFormed(value) && !hasChecksum(value))) unsure.push(pair);
       else if (!isIntact(key, value)) throw unreadable('a value does not match its checksum');
       else if (this.passedBytes < bytesPerProbe && pair !== pairs[pairs.length - 1]) continue;

@@ -117,7 +117,7 @@ export function openSnapshotSource(
   const records = readAllSoundly(engine, keys);
   records.catch(() => {});
   const others = rangesOfShard(shardId, arc, []).filter(({ gte }) => !keys.some((key) => key.equals(gte)));
-  const data = dataRanges(arc, bucketIds).map((range) => ({ ...range, ...readAhead }));
+  const data = dataRanges(arc, bucketIds).map((range) => ({ ...range, ...readAhead, withBytesInTree: true }));
   const iterators = [...others.map((range) => engine.iterate(range)), iterateAll(engine, data)];
   const begin = async (): Promise<Beginning> => {
     const values = await records;

@@ -90,7 +90,7 @@ test('one large entry leaves the same outcomes and bytes as its commands one by 
   );
   await Promise.all([whole.sync(), single.sync()]);
   const dataOf = ({ engine }: StoreFixture) =>
-    Buffer.concat(engine.dump().flatMap((pair) => (pair[0].toString('latin1', 0, 1) === 's' ? [] : pair)));
+    Buffer.concat(engine.dump().flatMap(([key, value]) => (key.toString('latin1', 0, 1) === 's' ? [] : [key, value])));
   t.true(dataOf(whole).equals(dataOf(single)));
 });
 

@@ -7,7 +7,7 @@
  * 2. A failed engine write stops the node (`onFailure`), and nothing is reported as applied after it.
  */
 
-import { type BucketId, type IdRanges, messageOf, RingraftError, type ShardId } from '../../base/index.js';
+import { type BucketId, type IdRanges, messageOf, type Pacer, RingraftError, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { CommandBatch, MapBucket } from '../../protocol/wire/index.js';
 import type { Configuration, Entry, SnapshotMetadata } from '../../raft/index.js';
@@ -157,7 +157,8 @@ export class StateMachine {
     this.indexes = new IndexKeeper({ engine, clock, pipeline, damage, shards, known, sync, onFailure });
     this.tallies = new TallyKeeper({ engine, clock, pipeline, shards, orderMemoryBytes });
     const { deletions } = engine;
-    this.compactor = deletions && new Compactor({ engine, deletions, clock, freeBytes });
+    const isDeleting = (): boolean => this.replacer.isRemoving;
+    this.compactor = deletions && new Compactor({ engine, deletions, clock, freeBytes, isDeleting });
   }
 
   /** The engine must be open already, and the caller remains responsible for closing it. */
@@ -449,8 +450,8 @@ export class StateMachine {
   readonly isInterrupted: StateReplacer['isInterrupted'] = (shardId) => this.replacer.isInterrupted(shardId);
 
   /** Removes what is left of a shard whose replica is gone; it is not open afterwards. Safe to repeat. */
-  async removeShard(shardId: ShardId): Promise<void> {
-    await this.replacer.markRemoval(shardId);
+  async removeShard(shardId: ShardId, work?: Pacer): Promise<void> {
+    await this.replacer.markRemoval(shardId, work);
     await this.clearShard(shardId);
     this.shards.delete(shardId);
     this.pipeline.forget(shardId);

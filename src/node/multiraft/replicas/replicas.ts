@@ -28,6 +28,7 @@ import {
   type AdminRequest,
   adminSubject,
   type ClusterMap,
+  isMoving,
   type MapShard,
   type ShardReport,
 } from '../../../protocol/wire/index.js';
@@ -41,6 +42,7 @@ import { Claims } from './claims.js';
 import type { DirectoryLevel } from './directory-level.js';
 import { checkDispensable, reportOf, stepTowards } from './membership.js';
 import { commit, createReplica, type DamagedReplica, openGroups } from './open-groups.js';
+import { RemovalPacing } from './removal-pacing.js';
 import { ReplicaRepair } from './replica-repair.js';
 import { SplitReplicas } from './split-replicas.js';
 
@@ -65,6 +67,7 @@ export type ReplicasParts = {
   readonly maps: LocalMap;
   readonly directoryLevel: DirectoryLevel;
   readonly groups: RaftGroups;
+  readonly diskSpace?: { readonly state: string };
   readonly removalFollowers: readonly RemovalFollower[];
   readonly cutFollowers?: readonly CutFollower[];
   /** Resolves once the map, or a newer one, is durable. */
@@ -82,6 +85,7 @@ export type Invitation = Extract<AdminRequest, { op: 'hostReplica' }>;
 export class Replicas {
   private readonly removing = new Set<ShardId>();
   private readonly repair: ReplicaRepair;
+  private readonly removals: RemovalPacing;
   readonly claims: Claims;
   readonly halves: SplitReplicas;
   /** The shards that were placed here but had no replica at the last check. */
@@ -102,6 +106,12 @@ export class Replicas {
         return createReplica(parts, options, shard, replicaId);
       },
       onCreated: (group) => this.begin(group),
+    });
+    this.removals = new RemovalPacing({
+      clock: parts.clock,
+      demand: () => parts.store.demand(),
+      isMoving: () => parts.maps.current.shards.some(isMoving),
+      isAwaited: () => this.isRemovalAwaited,
     });
     const isChanging = (id: ShardId): boolean =>
       this.removing.has(id) || this.repair.isWaiting(id) || this.halves.isChanging(id);
@@ -231,9 +241,23 @@ export class Replicas {
     }
   }
 
+  /**
+   * A removal holds back the space that it frees, a forced recovery, the replacement of a damaged replica, and a new
+   * replica of the same keys.
+   */
+  private get isRemovalAwaited(): boolean {
+    const { diskSpace, groups, store, maps } = this.parts;
+    if (groups.hasEnded || (diskSpace !== undefined && diskSpace.state !== 'roomy')) return true;
+    for (const [shardId] of store.damage.known()) if (groups.get(shardId) !== undefined) return true;
+    const isBlocked = (id: ShardId): boolean => this.removing.has(id) || this.halves.isExpected(id);
+    const isMissing = (shard: MapShard): boolean =>
+      groups.get(shard.id) === undefined && isPlacedOn(shard, this.options.nodeId);
+    return allShards(maps.current).some((shard) => isMissing(shard) && isBlocked(shard.id));
+  }
+
   private async removeData(shard: MapShard): Promise<void> {
     await commit(this.parts.wal);
-    await this.parts.store.removeShard(shard.id);
+    await this.removals.run((work) => this.parts.store.removeShard(shard.id, work));
     this.removed++;
     this.removing.delete(shard.id);
   }

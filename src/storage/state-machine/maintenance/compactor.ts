@@ -34,6 +34,8 @@ const pauseFactor = 9;
 const manyDeletions = 20_000;
 const maxPauseFactor = 54;
 const maxPauseMs = 45_000;
+/** How long a mass deletion may postpone compactions, which other deleted keys may need too. */
+const maxPostponedMs = 120_000;
 const backoffAfterFailureMs = 60_000;
 const maxRangeBytes = 64 * 1024 * 1024;
 const spareBytes = 32 * 1024 * 1024;
@@ -46,6 +48,8 @@ export type CompactorParts = {
   readonly clock: Clock;
   /** Returns the free disk space. */
   readonly freeBytes: () => Promise<number>;
+  /** Whether a mass deletion is running. Each compaction meanwhile would rewrite keys that are about to be deleted. */
+  readonly isDeleting?: () => boolean;
 };
 
 const countIn = (samples: readonly DeletionSample[]): number => samples.reduce((sum, { count }) => sum + count, 0);
@@ -68,9 +72,12 @@ export class Compactor {
   /** The time spent compacting the ranges of the last search. */
   private workedMs = 0;
   private savedCount = 0;
+  /** The last time at which no mass deletion was running, or a search was made. */
+  private unhinderedMs: number;
 
   constructor(private readonly parts: CompactorParts) {
     this.searchedMs = parts.clock.nowMs();
+    this.unhinderedMs = this.searchedMs;
   }
 
   async start(): Promise<void> {
@@ -120,8 +127,11 @@ export class Compactor {
 
   private async look(): Promise<void> {
     const nowMs = this.parts.clock.nowMs();
+    const isDeleting = this.parts.isDeleting?.() === true;
+    if (!isDeleting) this.unhinderedMs = nowMs;
+    const isPostponed = isDeleting && nowMs < this.unhinderedMs + maxPostponedMs;
     if (nowMs >= this.pausedUntilMs) {
-      if (this.ranges.length === 0 && this.isDue(nowMs)) await this.findRanges();
+      if (this.ranges.length === 0 && !isPostponed && this.isDue(nowMs)) await this.findRanges();
       if (this.ranges.length > 0 && !this.stopped) await this.compactNext();
     }
     await this.saveChanged(minDeletions);
@@ -146,6 +156,7 @@ export class Compactor {
     const { engine, deletions, clock } = this.parts;
     const samples = onceDeleted(deletions.take());
     this.searchedMs = clock.nowMs();
+    this.unhinderedMs = this.searchedMs;
     this.workedMs = 0;
     let open: DeletionSample[] = [];
     const close = (): void => {

@@ -1,6 +1,6 @@
 /** Helpers that read and clear key ranges of the engine in slices. */
 
-import { append, type BucketId, type Pacer, type ShardId, systemShardId } from '../../../base/index.js';
+import { append, type BucketId, keyAfter, type Pacer, type ShardId, systemShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair, EngineRange } from '../../engine/index.js';
 import { unreadable } from './isolated-reads.js';
 import {
@@ -90,6 +90,27 @@ export async function* pagesOf(
   }
 }
 
+/** How many pages one iterator of `pagesOfLatest` reads. */
+const pagesPerIterator = 64;
+
+/**
+ * Like `pages`, but not of one moment: the iterator is replaced now and then. An iterator keeps the write buffers and
+ * the table files of its moment, however long the work takes.
+ */
+async function* pagesOfLatest(engine: Engine, range: EngineRange): AsyncGenerator<readonly EnginePair[]> {
+  for (let gte: Buffer | undefined = range.gte; gte !== undefined; ) {
+    const some = pages(engine, { ...range, gte });
+    gte = undefined;
+    let count = 0;
+    for await (const pairs of some) {
+      yield pairs;
+      if (++count < pagesPerIterator) continue;
+      gte = keyAfter((pairs.at(-1) as EnginePair)[0]);
+      break;
+    }
+  }
+}
+
 export const closed = (iterator: PairSource | undefined): Promise<void> =>
   new Promise((resolve) => (iterator === undefined ? resolve() : iterator.close(resolve)));
 
@@ -99,15 +120,17 @@ export type Clearing = {
   readonly onCleared: (dataKey: Buffer) => void;
   /** Clearing stops when this returns false. */
   readonly goesOn?: () => boolean;
+  /** Whether nothing is written to the range until it is cleared. */
+  readonly isUnused?: boolean;
   /** Returns further keys to delete with these pairs, derived from their values. */
   readonly alsoOf?: ((pairs: readonly EnginePair[]) => Promise<readonly Buffer[]>) | undefined;
 };
 
 /** Deletes all keys of a range and, for data keys, their entries in the ordered index. */
 export async function clearRange(engine: Engine, range: EngineRange, clearing: Clearing): Promise<void> {
-  const { work, onCleared, goesOn = () => true, alsoOf } = clearing;
+  const { work, onCleared, goesOn = () => true, isUnused = false, alsoOf } = clearing;
   let batch = engine.batch();
-  for await (const pairs of pages(engine, { ...range, keysOnly: alsoOf === undefined })) {
+  for await (const pairs of (isUnused ? pagesOfLatest : pages)(engine, { ...range, keysOnly: alsoOf === undefined })) {
     if (!goesOn()) return;
     for (const key of (await alsoOf?.(pairs)) ?? []) batch.delete(key);
     for (const [key] of pairs) {

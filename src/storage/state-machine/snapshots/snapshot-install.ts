@@ -115,6 +115,6 @@ export async function clearShard(parts: Omit<InstallParts, 'files'>): Promise<vo
   for (const range of [...records, ...rangesOfShard(shardId, arc, bucketIds)]) {
     const isIndexed = isDataKey(range.gte) && indexes.of(bucketOfDataKey(range.gte)).length > 0;
     const alsoOf = isIndexed ? (pairs: readonly EnginePair[]) => entries.of(pairs) : undefined;
-    await clearRange(engine, range, { work, onCleared, alsoOf });
+    await clearRange(engine, range, { work, onCleared, alsoOf, isUnused: true });
   }
 }

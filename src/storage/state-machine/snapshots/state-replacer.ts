@@ -62,11 +62,15 @@ type Place = Pick<ShardState, 'shardId' | 'arc'>;
 
 export class StateReplacer {
   private readonly preloads = new Map<ShardId, SnapshotPreload>();
-  /** The shards whose next clearing is that of a removal, for which nothing waits. */
-  private readonly removing = new Set<ShardId>();
+  /** The shards that are being removed, each with the pacer of its removal. */
+  private readonly removing = new Map<ShardId, Pacer>();
   private isStopped = false;
 
   constructor(private readonly parts: StateReplacerParts) {}
+
+  get isRemoving(): boolean {
+    return this.removing.size > 0;
+  }
 
   /** Starts a preload. Returns undefined unless the shard is empty and idle: the snapshot must then be staged. */
   preload(shardId: ShardId): SnapshotPreload | undefined {
@@ -170,8 +174,8 @@ export class StateReplacer {
    * Marks a shard that is about to be removed, with an intent record that names no snapshot. Its position is deleted
    * first, so after a crash only this record shows that data is left.
    */
-  markRemoval(shardId: ShardId): Promise<void> {
-    this.removing.add(shardId);
+  markRemoval(shardId: ShardId, work: Pacer = new BackgroundWork(this.parts.clock)): Promise<void> {
+    this.removing.set(shardId, work);
     const batch = this.parts.engine.batch();
     batch.put(systemKey(shardId, SystemKind.Installing), emptyBytes);
     return writeBatch(batch, false);
@@ -179,8 +183,11 @@ export class StateReplacer {
 
   /** Durably removes everything of the shard, and abandons an installation that a crash interrupted. */
   async clear(shard: Place): Promise<void> {
-    const work = this.removing.delete(shard.shardId) ? new BackgroundWork(this.parts.clock) : this.pacer();
-    await this.replacing(shard, clearShard, work);
+    try {
+      await this.replacing(shard, clearShard, this.removing.get(shard.shardId));
+    } finally {
+      this.removing.delete(shard.shardId);
+    }
     await writeIntent(this.parts.engine, shard.shardId);
   }
 

@@ -9,6 +9,7 @@ import {
   type NodeId,
   newestFeatureLevel,
   noReplica,
+  type Pacer,
   replicaId,
   seededRandom,
   shardId,
@@ -64,6 +65,7 @@ class Fixture {
   /** Releases a stalled removal, if there is one. */
   release: () => void = () => {};
   holdsRemovals = false;
+  removalWork: Pacer | undefined;
   replicas = undefined as unknown as Replicas;
   readonly groups = groupsOf([], this.clock, (error) => this.fatal.push(error));
   maps: LocalMap;
@@ -89,11 +91,13 @@ class Fixture {
       }),
       createShard: () => {},
       places: { isOpen: () => isDamaged },
-      damage: { reasonOf: () => undefined },
+      damage: { reasonOf: () => undefined, known: () => [] },
+      demand: () => 0,
       clearShard: async () => void this.doings.push('cleared'),
       hasStateOf: async () => false,
       isInterrupted: async () => false,
-      removeShard: async (id: number) => {
+      removeShard: async (id: number, work: Pacer) => {
+        this.removalWork = work;
         const recovered = (await openLog(MemoryDisk.of(this.disk.image()))).recovered.has(shardId(id));
         this.doings.push(`data of ${id} removed, ${recovered ? 'its replica in the log' : 'its replica gone'}`);
         if (this.holdsRemovals) await new Promise<void>((resolve) => (this.release = resolve));
@@ -216,6 +220,26 @@ test('an invitation is BUSY while the map places no replica here, or the shard i
   await fixture.pass(10);
   t.is(fixture.invite(), 'accepted');
   t.deepEqual(fixture.waiting, [1]);
+});
+
+test('a removal gives way to a move, unless that move brings the shard back', async (t) => {
+  const fixture = await Fixture.start();
+  const { clock, replicas } = fixture;
+  fixture.holdsRemovals = true;
+  replicas.confirm(elsewhere);
+  await fixture.pass(10);
+  const work = fixture.removalWork as Pacer;
+  const pauseMsWith = async (map: ClusterMap): Promise<number> => {
+    replicas.adopt(map);
+    await clock.until(work.rest());
+    clock.skip(1);
+    const beganMs = clock.nowMs();
+    await clock.until(work.rest());
+    return clock.nowMs() - beganMs;
+  };
+  t.is(await pauseMsWith(elsewhere), 0);
+  t.is(await pauseMsWith(mapWith(aMapShard(arc, [n4, n2], { leaving: [n3] }), 4)), 19);
+  t.is(await pauseMsWith(mapWith(aMapShard(arc, [n1, n4, n2], { leaving: [n3] }), 5)), 0);
 });
 
 test('an invitation that names the replica there as a member changes nothing; one that does not replaces it', async (t) => {

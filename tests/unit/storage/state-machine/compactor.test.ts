@@ -16,8 +16,8 @@ function fixture() {
   const memory = memoryEngine();
   const clock = new VirtualClock();
   const compacted: string[] = [];
-  const room = { freeBytes: Number.POSITIVE_INFINITY, tookMs: 0, rangeBytes: 0 };
   const iterators = { count: 0 };
+  const room = { freeBytes: Number.POSITIVE_INFINITY, tookMs: 0, rangeBytes: 0, isDeleting: false };
   let deletions = new Deletions();
   let compactor: Compactor | undefined;
   const engine: Engine = {
@@ -56,7 +56,8 @@ function fixture() {
     async start(): Promise<void> {
       await compactor?.stop();
       deletions = new Deletions();
-      compactor = new Compactor({ engine, deletions, clock, freeBytes: () => Promise.resolve(room.freeBytes) });
+      const isDeleting = (): boolean => room.isDeleting;
+      compactor = new Compactor({ engine, deletions, clock, isDeleting, freeBytes: async () => room.freeBytes });
       await compactor.start();
     },
     stop: () => compactor?.stop(),
@@ -91,6 +92,24 @@ test('a large range is compacted piece by piece', async (t) => {
   t.true(f.compacted.length > 1, f.compacted.join(' '));
   t.deepEqual(f.compacted, [...f.compacted].sort(), 'none overlaps another');
   t.true(isFromTo(`${f.compacted[0]?.split('-')[0]}-${f.compacted.at(-1)?.split('-')[1]}`, 'k', 0, 10_000));
+});
+
+test('compactions wait for the end of a mass deletion, for two minutes at most', async (t) => {
+  const f = fixture();
+  await f.start();
+  await f.wait(200_000);
+  f.room.isDeleting = true;
+  await f.delete(namesOf('k', 4000));
+  await f.wait(110_000);
+  t.is(f.compacted.length, 0);
+  await f.wait(20_000);
+  t.is(f.compacted.length, 1);
+  await f.delete(namesOf('l', 4000));
+  await f.wait(60_000);
+  t.is(f.compacted.length, 1);
+  f.room.isDeleting = false;
+  await f.wait(2000);
+  t.is(f.compacted.length, 2);
 });
 
 test('a range of deleted keys is compacted, the keys around it are not', async (t) => {

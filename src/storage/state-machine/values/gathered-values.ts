@@ -6,19 +6,15 @@ export type Writing = {
   readonly batch: EngineBatch;
   /** The shard's feature level, which determines the format of the ordered index entries. */
   readonly featureLevel: number;
-  /** For each record of the gathering, how much of it is in the batch. */
+  /** For each record of the gathering, the `Written` flags of what is in the batch. */
   readonly written: Uint8Array;
   /** Sorted numbers that combine ring position and record index, for up to `maxSorted` records at a time. */
   order: Float64Array;
   /** The number of records visited so far. */
   next: number;
-  /** The number of records whose index entry is still to be written. */
-  lackingEntries: number;
-  /** The number of records that the second pass has visited. */
-  nextEntry: number;
 };
 
-export const Written = { Nothing: 0, Value: 1, All: 2 } as const;
+export const Written = { Value: 1, Entry: 2 } as const;
 
 /** A gathering: mutations in memory that will be written to the engine together. Created by `ValueTable.gathering`. */
 export class GatheredValues {

@@ -12,9 +12,10 @@
  *    together with its value.
  *
  * A gathering is written in ring order, which is the engine's key order, because inserting adjacent keys into the
- * memtable takes fewer steps. For the same reason, the entries of the ordered index follow in a second pass, in the
- * order of arrival. A gathering is copied into its batch incrementally, since thousands of records take milliseconds.
- * A record that is mutated meanwhile is copied first, so that the batch has the state at the start of the write.
+ * memtable takes fewer steps. For the same reason, entries of the ordered index do not alternate with the values: they
+ * follow in runs, in the order of arrival. A gathering is copied into its batch incrementally, since thousands of records
+ * take milliseconds. A record that is mutated meanwhile is copied first, so that the batch has the state at the start of
+ * the write.
  *
  * A *reference* locates a key's record, and 0 means none. It is valid until the next call that may add a record.
  */
@@ -51,8 +52,6 @@ import { copyOf, RecordFlag, recordBytes, type Segment, ValueArena, wordOf } fro
 /** A 32-bit ring position, combined with an index below this limit, fits exactly into a double. */
 const maxSorted = 2 ** 21;
 const noOrder = new Float64Array(0);
-/** This many index entries take about as long to write as one value. */
-const entriesPerValue = 2;
 
 export class ValueTable {
   private readonly arena: ValueArena;
@@ -354,7 +353,7 @@ export class ValueTable {
   /** Starts copying the gathering, as it is now, into the batch. Later mutations must go into another gathering. */
   beginWriting(gathered: GatheredValues, batch: EngineBatch, featureLevel: number): void {
     const written = new Uint8Array(gathered.references.length);
-    gathered.writing = { batch, featureLevel, written, order: noOrder, next: 0, lackingEntries: 0, nextEntry: 0 };
+    gathered.writing = { batch, featureLevel, written, order: noOrder, next: 0 };
   }
 
   /** Puts up to `count` more records into the batch, and returns the unused part of `count`. */
@@ -369,11 +368,8 @@ export class ValueTable {
       if (at === 0) writing.order = this.inOrder(references, start);
       this.writeValue(gathered, writing, start + ((writing.order[at] as number) % maxSorted));
     }
-    let left = count - (end - begin);
-    for (; left > 0 && writing.lackingEntries > 0; writing.nextEntry++) {
-      if (this.writeEntry(gathered, writing, writing.nextEntry)) left -= 1 / entriesPerValue;
-    }
-    return Math.floor(left);
+    for (let place = begin; place < end; place++) this.writeEntry(gathered, writing, place);
+    return count - (end - begin);
   }
 
   private inOrder(references: readonly number[], start: number): Float64Array {
@@ -384,34 +380,35 @@ export class ValueTable {
     return order.sort();
   }
 
-  private writeValue({ references }: GatheredValues, writing: Writing, place: number): void {
-    const { batch, written } = writing;
-    const reference = references[place] as number;
-    if (reference === 0 || written[place] !== Written.Nothing) return;
-    const segment = this.arena.segmentOf(reference);
-    const word = wordOf(reference);
-    const isDeleted = segment.has(word, RecordFlag.Deleted);
-    if (isDeleted) batch.delete(segment.dataKey(word));
-    else batch.put(segment.dataKey(word), segment.encoded(word));
-    const hasEntry = isDeleted || segment.has(word, RecordFlag.Added) || segment.encodedBytes(word) >= minHeadedBytes;
-    written[place] = hasEntry ? Written.Value : Written.All;
-    if (hasEntry) writing.lackingEntries++;
-    segment.unset(word, RecordFlag.Added);
+  /** Returns the record's reference and marks the part as written, or returns 0 if that part needs no writing. */
+  private claim({ references }: GatheredValues, { written }: Writing, place: number, part: number): number {
+    const flags = written[place] as number;
+    written[place] = flags | part;
+    return (flags & part) === 0 ? (references[place] as number) : 0;
   }
 
-  /** Puts or deletes the record's entry in the ordered index. Returns false if there was none to write. */
-  private writeEntry({ references }: GatheredValues, writing: Writing, place: number): boolean {
-    const { batch, featureLevel, written } = writing;
-    if (written[place] !== Written.Value) return false;
-    written[place] = Written.All;
-    writing.lackingEntries--;
-    const reference = references[place] as number;
+  private writeValue(gathered: GatheredValues, writing: Writing, place: number): void {
+    const reference = this.claim(gathered, writing, place, Written.Value);
+    if (reference === 0) return;
     const segment = this.arena.segmentOf(reference);
     const word = wordOf(reference);
+    if (segment.has(word, RecordFlag.Deleted)) writing.batch.delete(segment.dataKey(word));
+    else writing.batch.put(segment.dataKey(word), segment.encoded(word));
+  }
+
+  /** Puts or deletes the record's entry in the ordered index, if it may have changed. */
+  private writeEntry(gathered: GatheredValues, writing: Writing, place: number): void {
+    const reference = this.claim(gathered, writing, place, Written.Entry);
+    if (reference === 0) return;
+    const segment = this.arena.segmentOf(reference);
+    const word = wordOf(reference);
+    const bytes = segment.encodedBytes(word);
+    if (!segment.has(word, RecordFlag.Deleted | RecordFlag.Added) && bytes < minHeadedBytes) return;
+    const { batch, featureLevel } = writing;
     const key = transientIndexKeyOf(segment.bytes, segment.keyAt(word), segment.keyBytes(word));
     if (segment.has(word, RecordFlag.Deleted)) batch.delete(key);
-    else batch.put(key, indexEntryOf(segment.bytes, featureLevel, segment.valueAt(word), segment.encodedBytes(word)));
-    return true;
+    else batch.put(key, indexEntryOf(segment.bytes, featureLevel, segment.valueAt(word), bytes));
+    segment.unset(word, RecordFlag.Added);
   }
 
   /** Called before a record changes. If its gathering is being written, the record is first copied into the batch. */

@@ -32,6 +32,12 @@ export class Attempts {
     pending.dueMs = sentMs + attemptTimeout.delayMs(pending.silences);
   }
 
+  /** Records the response time of an attempt with its node. Lost attempts count too, since they are the slowest. */
+  noteAnswer(pending: PendingOperation, requestId: number, nowMs: number): void {
+    const { link, sentMs } = pending.lost?.find((attempt) => attempt.requestId === requestId) ?? pending;
+    link?.noteAnswer(nowMs - sentMs);
+  }
+
   /** Removes one attempt. Returns true if it was the operation's current attempt. */
   end(pending: PendingOperation, requestId: number): boolean {
     this.table.delete(requestId);
@@ -50,7 +56,7 @@ export class Attempts {
 
   /** Records the current attempt as lost, before a retry. A late response to it is still accepted. */
   lose(pending: PendingOperation): void {
-    const lost = { requestId: pending.operation.requestId, link: pending.link as NodeLink };
+    const lost = { requestId: pending.operation.requestId, link: pending.link as NodeLink, sentMs: pending.sentMs };
     pending.lost = pending.lost === undefined ? [lost] : [...pending.lost, lost];
     pending.state = OperationState.BackingOff;
   }

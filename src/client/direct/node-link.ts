@@ -15,6 +15,8 @@ export const silentMs = 2000;
 const usualMs = 60;
 /** No response is delayed this long, so a larger drop in the clock offset means that the node's clock was set back. */
 const jumpMs = 1000;
+/** The weight of a new sample in `answerMs`. */
+const answerWeight = 1 / 16;
 
 /** `Queued` is the type of the operations in `outgoing`. Code that does not read them can omit it. */
 export class NodeLink<Queued = unknown> {
@@ -28,6 +30,8 @@ export class NodeLink<Queued = unknown> {
   /** When the oldest attempt that may still be unanswered was sent. */
   owesSinceMs = Number.NEGATIVE_INFINITY;
   lastProbedMs = Number.NEGATIVE_INFINITY;
+  /** The moving average of the response time of the operations that the node served as a shard's replica. */
+  answerMs = 0;
   /** The latency of reads at level `one`, which the node answers on its own. */
   readonly readTime = new LatencyEstimate();
   /**
@@ -65,6 +69,10 @@ export class NodeLink<Queued = unknown> {
   hear(nowMs: number): void {
     this.lastHeardMs = nowMs;
     this.downUntilMs = Number.NEGATIVE_INFINITY;
+  }
+
+  noteAnswer(tookMs: number): void {
+    this.answerMs += (tookMs - this.answerMs) * answerWeight;
   }
 
   /**

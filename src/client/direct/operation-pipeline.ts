@@ -31,7 +31,7 @@ import { OperationState, type PendingOperation, type Refusal } from './pending-o
 import type { Presence } from './presence.js';
 import { RequestQueue } from './request-queue.js';
 import {
-  attemptTimeout,
+  busyAttemptTimeoutMs,
   downMs,
   maxHops,
   maxResendSpanMs,
@@ -254,6 +254,7 @@ export class OperationPipeline {
   private onResult(result: OperationResult, nowMs: number): void {
     const pending = this.attempts.operationOf(result.requestId);
     if (pending === undefined) return;
+    if (result.code === okCode && !pending.isMerging) this.attempts.noteAnswer(pending, result.requestId, nowMs);
     const isCurrent = this.attempts.end(pending, result.requestId);
     if (result.code === okCode) {
       const { sink } = pending;
@@ -401,8 +402,9 @@ export class OperationPipeline {
     }
     const ageMs = nowMs - pending.sentMs;
     const wasHeard = link.lastHeardMs >= pending.sentMs;
-    // A node that answers other requests is busy rather than down, so it gets twice the time.
-    if (wasHeard && ageMs < 2 * attemptTimeout.delayMs(pending.silences)) return;
+    // A leaderless operation does not wait for a slow node, because another node can serve it.
+    const answerMs = pending.isMerging ? 0 : link.answerMs;
+    if (wasHeard && ageMs < busyAttemptTimeoutMs(pending.silences, answerMs, pending.timeoutMs)) return;
     const { routes, onMapDoubted } = this.parts;
     if (!wasHeard) {
       // A leaderless operation may be waiting for other replicas, so its silence does not invalidate the cached leader.

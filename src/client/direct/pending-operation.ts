@@ -32,7 +32,7 @@ export type OutcomeSink = {
 };
 
 /** An attempt that was neither answered nor refused while a later one was made. */
-export type LostAttempt = { readonly requestId: number; readonly link: NodeLink };
+export type LostAttempt = { readonly requestId: number; readonly link: NodeLink; readonly sentMs: number };
 
 /** Why the last answered attempt failed. */
 export type Refusal = 'none' | 'noLeader' | 'unreachable' | 'busy' | 'noQuorum' | 'wrongShard';

@@ -190,6 +190,33 @@ test('a late response to an abandoned attempt settles the operation', async (t) 
   t.is((await clock.until(put, 5)).revision, 1);
 });
 
+/** Starts a put every 50 ms on a node whose responses take longer and longer, up to 1.5 s. */
+async function overload({ clock, bus, client }: Fixture): Promise<Promise<unknown>[]> {
+  const puts: Promise<unknown>[] = [];
+  for (let at = 0; at < 200; at++) {
+    bus.delayMs = ({ subject }) => (subject.startsWith('_INBOX') ? Math.min(1500, 15 * at) : 1);
+    puts.push(client.put('default', `k${at}`, 'v'));
+    await clock.advance(50);
+  }
+  return puts;
+}
+
+test('writes are not resent to a node that is slow but keeps responding', async (t) => {
+  const fixture = await oneShard({ timeoutMs: 30_000 });
+  await fixture.clock.until(Promise.all(await overload(fixture)));
+  t.is(sequencesSent(fixture).length, 200);
+});
+
+test('a write that a slow node has lost is resent in time', async (t) => {
+  const fixture = await oneShard({ timeoutMs: 30_000 });
+  const { clock, cluster, client } = fixture;
+  const puts = await overload(fixture);
+  let losses = 1;
+  cluster.script = () => (losses-- > 0 ? 'lost' : undefined);
+  await clock.until(Promise.all([...puts, client.put('default', 'lost', 'v', { timeoutMs: 4000 })]));
+  t.is(cluster.applied.length, 201);
+});
+
 test('pending operations of a dead node fail over at once', async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;

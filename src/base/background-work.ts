@@ -12,6 +12,11 @@ const pauseFactor = 3;
 const yieldingPauseFactor = 9;
 /** Caps the normal pause, since a long slice has probably waited for the disk rather than used the processor. */
 const maxPauseMs = 20;
+/**
+ * The cap while there is foreground demand. On an overloaded node every slice is long, because it queues with the
+ * foreground's reads. With short pauses the work would then take as large a share as a busy client.
+ */
+const maxYieldingPauseMs = 500;
 
 /** Paces one background job, which starts at construction. Call `rest` after each slice of work. */
 export class BackgroundWork {
@@ -31,9 +36,11 @@ export class BackgroundWork {
     const workedMs = this.clock.nowMs() - this.resumedMs;
     if (workedMs < minSliceMs) return;
     const demand = this.demand();
-    const times = demand === this.lastDemand ? pauseFactor : yieldingPauseFactor;
+    const restMs =
+      demand === this.lastDemand
+        ? Math.min(pauseFactor * workedMs, maxPauseMs)
+        : Math.min(yieldingPauseFactor * workedMs, maxYieldingPauseMs);
     this.lastDemand = demand;
-    const restMs = times * Math.min(workedMs, maxPauseMs / pauseFactor);
     await pause(this.clock, restMs);
     this.resumedMs = this.clock.nowMs();
   }

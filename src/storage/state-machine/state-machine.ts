@@ -74,8 +74,8 @@ export class StateMachine {
   private readonly entries: EntryQueue;
   readonly oldValues: OldValues;
   readonly splitter: Splitter;
-  private entryCount = 0;
-  readonly demand = (): number => this.entryCount + this.reader.statistics.hits + this.reader.statistics.misses;
+  private entriesAndPages = 0;
+  readonly demand = (): number => this.entriesAndPages + this.reader.statistics.hits + this.reader.statistics.misses;
   private readonly writer: KeyWriter;
   readonly replacer: StateReplacer;
   private readonly cleaner: ShardCleaner;
@@ -133,7 +133,7 @@ export class StateMachine {
     const { changes } = this;
     const writer = new KeyWriter({ pipeline, values, reader, buckets, changes, recent, hints, removals, onDropped });
     this.writer = writer;
-    const digests = new Digests({ engine, clock, pipeline, buckets, damage, shards, onFailure });
+    const digests = new Digests({ engine, clock, pipeline, buckets, damage, shards, onFailure, demand: this.demand });
     this.digests = digests;
     const copies = new Checkpoints({ engine, clock, pipeline, buckets, damage, changes, demand: this.demand });
     this.copies = copies;
@@ -285,7 +285,7 @@ export class StateMachine {
    * read (`damage`).
    */
   apply(shardId: ShardId, entries: readonly Entry[], done: (applied: readonly AppliedEntry[]) => void): void {
-    this.entryCount += entries.length;
+    this.entriesAndPages += entries.length;
     this.replacer.abortPreload(shardId);
     this.entries.apply(this.shard(shardId), entries, done);
   }
@@ -320,12 +320,14 @@ export class StateMachine {
 
   /** Reads one page of a bucket's keys, in key order. */
   scan(bucketId: BucketId, query: ScanQuery, callback: ScanCallback): void {
+    this.entriesAndPages++;
     scan(this.scanParts, this.pipeline.addedKeys, bucketId, query, callback);
   }
 
   /** Reads one page of a secondary index for these shards, which must have built it. */
   find(shardIds: readonly ShardId[], query: ShardQuery, callback: ScanCallback): void {
     const shards = shardIds.map((id) => this.shard(id));
+    this.entriesAndPages++;
     findInShards(this.scanParts, shards, query, callback);
   }
 

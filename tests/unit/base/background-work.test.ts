@@ -18,4 +18,8 @@ test('background work pauses longer while demand rises, and returns to the short
   t.is(await restMsAfter(2), 18);
   t.is(await restMsAfter(2), 6);
   t.is(await restMsAfter(500), 20, 'a slice that waited for the disk');
+  demand++;
+  t.is(await restMsAfter(30), 270, 'a slice that queued with the foreground');
+  demand++;
+  t.is(await restMsAfter(5000), 500);
 });

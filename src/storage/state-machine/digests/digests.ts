@@ -6,12 +6,14 @@
  * 1. A digest covers the state after exactly the entry that requests it, whatever is applied meanwhile. Replicas with
  *    equal state have equal digests, whichever version wrote the state, and whenever.
  * 2. Digests are computed in the background, in small steps, at no more than `bytesPerSecond` for all shards together.
+ *    While the node has other work, a digest takes about a tenth of the time.
  * 3. Data that does not read back as written is reported as damage, and no digest is produced.
  */
 import {
   BackgroundWork,
   type BucketId,
   type Clock,
+  type Demand,
   messageOf,
   type ShardId,
   TokenBucket,
@@ -61,6 +63,7 @@ const nothing: KnownDigests = { newest: undefined, underWay: 0 };
 export type DigestsParts = {
   readonly engine: Engine;
   readonly clock: Clock;
+  readonly demand: Demand;
   readonly pipeline: WritePipeline;
   readonly buckets: HeldBuckets;
   readonly damage: DamagedShards;
@@ -121,13 +124,13 @@ export class Digests {
       bucketIds,
     }: Pick<ShardDigest, 'index' | 'appliedMs'> & { readonly bucketIds: readonly BucketId[] },
   ): Promise<void> {
-    const { engine, clock } = this.parts;
+    const { engine, clock, demand } = this.parts;
     const { arc } = shard;
     const data = iterateAll(engine, dataRanges(arc, bucketIds));
     const tree = new MerkleTree(arc);
     const buckets = new Map<BucketId, bigint>();
     const check = new PairCheck(engine);
-    const work = new BackgroundWork(clock);
+    const work = new BackgroundWork(clock, demand);
     for await (const pairs of pagesOf([data])) {
       await check.check(pairs);
       if (!this.isWanted(shard, index)) return;

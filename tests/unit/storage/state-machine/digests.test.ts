@@ -8,7 +8,9 @@ import { CommandKind } from '../../../../src/protocol/wire/index.js';
 import type { ShardDigest } from '../../../../src/storage/state-machine/index.js';
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { writeChanges } from '../../../support/engine-calls.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
 import { bucket, type CommandSpec, type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const puts = (...keys: readonly string[]): readonly CommandSpec[] =>
   keys.map((key) => ({ key, value: `value of ${key}` }));
@@ -88,4 +90,27 @@ test('a store can close while digests are being computed', async (t) => {
   await store.store.close();
   t.deepEqual(store.store.digests.of(theShard).newest, undefined);
   t.deepEqual(store.failures, []);
+});
+
+test('a digest gives way to scans, however long its slices take', async (t) => {
+  const digestMs = async (isScanned: boolean): Promise<number> => {
+    const clock = new VirtualClock();
+    const engine = memoryEngine((action) => clock.defer(action));
+    const store = await clock.until(StoreFixture.start({ clock }, engine));
+    await clock.until(store.apply({ featureLevel: 5, commands: puts(...many) }));
+    // The digest checks each of its slices with a lookup, which takes 30 ms here.
+    const getMany = store.engine.getMany.bind(store.engine);
+    store.engine.getMany = (keys, callback) => {
+      clock.skip(30);
+      if (isScanned) void store.scan({ gte: Buffer.from('z') });
+      getMany(keys, callback);
+    };
+    const beganMs = clock.nowMs();
+    await clock.until(store.apply({ commands: [{ key: '', kind: CommandKind.Digest }] }));
+    while (store.store.digests.of(theShard).underWay > 0) await clock.advance(10);
+    return clock.nowMs() - beganMs;
+  };
+  const [idleMs, busyMs] = [await digestMs(false), await digestMs(true)];
+  t.true(idleMs < 300, `${idleMs} ms`);
+  t.true(busyMs >= 3 * 300, `${busyMs} ms`);
 });

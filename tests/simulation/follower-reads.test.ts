@@ -193,7 +193,7 @@ test.serial(
 );
 
 /** The coordinator is cut off after the decision, so one of the two shards keeps its lock and its old value. */
-async function readsAfterUnfinishedTransaction(s: Scenario): Promise<readonly (string | undefined)[]> {
+async function leaveTransactionUnfinished(s: Scenario) {
   const keys = s.shardIds.map((shard) => s.keyOf(shard));
   const node = s.nodes.find((one) => s.shardIds.every((shard) => s.leader(shard) !== one)) as SimNode;
   const near = await s.clientIn(node);
@@ -207,6 +207,11 @@ async function readsAfterUnfinishedTransaction(s: Scenario): Promise<readonly (s
   const puts = keys.map((key) => ({ op: 'put', key, value: 'new' }) as const);
   await s.wait(coordinator.raw.transact(bucket, { do: puts }).then(() => s.isolate([coordinator.name])));
   await s.run(20);
+  return { keys, near };
+}
+
+async function readsAfterUnfinishedTransaction(s: Scenario): Promise<readonly (string | undefined)[]> {
+  const { keys, near } = await leaveTransactionUnfinished(s);
   const found = await s.wait(Promise.all(keys.map((key) => near.raw.get(bucket, key))));
   return found.map((one) => one?.value.toString()).sort();
 }
@@ -252,6 +257,49 @@ test.serial(
       t.is(await s.wait(s.client.raw.count(bucket)), round + 1);
       t.true(s.world.nowMs - startMs < 25, `${s.world.nowMs - startMs} ms`);
     }
+  }),
+);
+
+/** The values of the bucket as each node scans them. Consecutive scans go to different nodes. */
+function scanEverywhere(s: Scenario): Promise<string[]> {
+  const scan = async (): Promise<string> => {
+    const values: string[] = [];
+    for await (const { value } of s.client.raw.scan(bucket)) values.push(value.toString());
+    return values.join();
+  };
+  return s.wait(Promise.all(s.nodes.map(scan)));
+}
+
+test.serial(
+  'a scan confirms all shards with one term check for each other node, and starts no heartbeat round',
+  scenario({ ...newest, shards: 6, seeds: [1], raft: { heartbeatIntervalMs: 150 } }, async (t, s) => {
+    for (const shard of s.shardIds) await s.put(s.keyOf(shard), 'v');
+    await s.run(500);
+    const heartbeats = (): number => s.traffic.byType.get('HeartbeatRequest') ?? 0;
+    const before = heartbeats();
+    for (let round = 0; round < 9; round++) t.is(await s.wait(s.client.raw.count(bucket)), 6);
+    t.is(s.traffic.bySubject.get('terms'), 2 * 9);
+    t.is(s.traffic.bySubject.get('readindex'), undefined);
+    t.true(heartbeats() - before <= 2 * 7, 'at most one periodic round of each shard');
+  }),
+);
+
+test.serial(
+  'a scan on any node shows all of a decided transaction that still has locks',
+  scenario({ ...newest, shards: 2 }, async (t, s) => {
+    await leaveTransactionUnfinished(s);
+    t.deepEqual(await scanEverywhere(s), ['new,new', 'new,new', 'new,new']);
+  }),
+);
+
+test.serial(
+  'a scan is not served by a follower that lacks a committed entry',
+  scenario(newest, async (t, s) => {
+    const follower = s.follower();
+    await s.put('a', 'old');
+    s.traffic.lose((passage) => passage.to === follower.id && isAppend(passage));
+    await s.put('a', 'new');
+    t.deepEqual(await scanEverywhere(s), ['new', 'new', 'new']);
   }),
 );
 

@@ -125,7 +125,7 @@ export function buildRequestPath(shared: Shared, { peers }: WithPeers, { leaderl
     ...shared,
     ...{ judge, stepJudge, answers, writes, reads, followerReads, leaderless, bounds },
   });
-  const readIndexes = new ReadIndexes({ ...shared, reads });
+  const readIndexes = new ReadIndexes({ ...shared, reads, termChecks });
   const changes = new ChangeServer({ ...shared, reads, peers });
   const scanSnapshots = new ScanSnapshots({ ...shared, reads });
   const demand = (): number => outbox.results;
@@ -212,7 +212,7 @@ export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: Ho
       membershipFollowers: [peers],
       // Reads produce responses, so they precede the outbox. Raft messages leave before client responses, because
       // the node waits for the replies to them.
-      turnEnders: [writes, reads, followerReads, termChecks, peers, outbox, times, changes],
+      turnEnders: [writes, reads, followerReads, readIndexes, termChecks, peers, outbox, times, changes],
     },
   });
   // Local faults are detected before those of peers, and both before replicas and leaders are moved.

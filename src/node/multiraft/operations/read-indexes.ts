@@ -2,11 +2,15 @@
  * ReadIndex for follower reads of whole shards. A replica that has applied its leader's read index may serve the reads
  * that arrived before it requested that index (thesis §6.4). All requests to one node in one turn share a message.
  *
+ * A term check is tried first, because a scan needs every shard, and a heartbeat round takes four messages for each.
+ *
  * Invariants:
- * 1. An index comes from a heartbeat round that the leader started after the request. The caller waits until it is
+ * 1. An index comes from a term check or a heartbeat round that began after the request. The caller waits until it is
  *    applied locally.
  * 2. Every request is answered once. The result is false if there is no leader, the leader does not respond in time, or
  *    the replica does not reach the index in time.
+ * 3. A term check confirms no shard in which a transaction's lock may hide a committed write. Only the leader can have
+ *    such a lock resolved.
  */
 import { type Clock, isRingraftError, type Logger, type NodeId, type ShardId } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
@@ -18,11 +22,13 @@ import {
   encodeReadIndexRequest,
   readIndexSubject,
 } from '../../../protocol/wire/index.js';
+import type { TurnEnder } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { Confirmation } from '../groups/pending.js';
 import type { ShardReads } from './reads.js';
+import type { TermChecks } from './term-checks.js';
 
 /** The time allowed from the request until the index is applied locally. A round takes about a millisecond. */
 const timeoutMs = 500;
@@ -33,16 +39,19 @@ export type ReadIndexesParts = {
   readonly logger: Logger;
   readonly options: HostOptions;
   readonly groups: RaftGroups;
-  readonly reads: Pick<ShardReads, 'confirm' | 'serveWaiting'>;
+  readonly reads: Pick<ShardReads, 'confirm' | 'serveWaiting' | 'hidingLocks'>;
+  readonly termChecks: Pick<TermChecks, 'begin' | 'isPossible'>;
 };
 
+type OnConfirmed = (confirmed: boolean) => void;
+
 class IndexRequest {
-  private done: ((confirmed: boolean) => void) | undefined;
+  private done: OnConfirmed | undefined;
 
   constructor(
     readonly group: Group,
     readonly deadlineMs: number,
-    done: (confirmed: boolean) => void,
+    done: OnConfirmed,
   ) {
     this.done = done;
   }
@@ -60,10 +69,12 @@ class IndexRequest {
 
 type ByShard = Map<ShardId, IndexRequest[]>;
 
-export class ReadIndexes {
+export class ReadIndexes implements TurnEnder {
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
-  /** This turn's requests, by the leader's node. */
+  /** This turn's requests that begin with a term check. */
+  private checking = new Map<Group, OnConfirmed[]>();
+  /** This turn's other requests, by the leader's node. */
   private gathering = new Map<NodeId, ByShard>();
   /** The requests in flight, by the last token of their reply subject. */
   private readonly asked = new Map<string, { readonly byShard: ByShard; readonly deadlineMs: number }>();
@@ -91,7 +102,57 @@ export class ReadIndexes {
   }
 
   /** Calls back once a read of the whole shard that arrived before this call may be served locally. */
-  confirm(group: Group, done: (confirmed: boolean) => void): void {
+  confirm(group: Group, done: OnConfirmed): void {
+    const { groups, termChecks } = this.parts;
+    if (groups.isParting || !termChecks.isPossible(group)) {
+      this.confirmByRound(group, done);
+      return;
+    }
+    const waiting = this.checking.get(group);
+    if (waiting === undefined) this.checking.set(group, [done]);
+    else waiting.push(done);
+    groups.schedule();
+  }
+
+  flush(): void {
+    const { checking } = this;
+    if (checking.size === 0) return;
+    this.checking = new Map();
+    for (const [group, waiting] of checking) {
+      this.confirmByTermCheck(group, (confirmed) => {
+        for (const done of waiting) done(confirmed);
+      });
+    }
+  }
+
+  private confirmByTermCheck(group: Group, done: OnConfirmed): void {
+    const { groups, reads, termChecks } = this.parts;
+    const { raft } = group;
+    const { currentTerm } = raft;
+    const onApplied = (isApplied: boolean): void => {
+      if (isApplied && group.isReadable && reads.hidingLocks(group).length > 0) this.confirmByRound(group, done);
+      else done(isApplied && group.isReadable);
+    };
+    const onChecked = (index: number): void => {
+      // A follower that lacks the entry would not learn soon that it is committed. A round tells it.
+      if (index === 0 || !raft.commitForRead(index, currentTerm)) this.confirmByRound(group, done);
+      else this.awaitApplied(this.openRequest(group, onApplied), index);
+      if (index > raft.appliedIndex) groups.mark(group);
+    };
+    if (group.isRemoved || !termChecks.begin(group, onChecked)) this.confirmByRound(group, done);
+  }
+
+  private openRequest(group: Group, done: OnConfirmed): IndexRequest {
+    const question = new IndexRequest(group, this.parts.clock.nowMs() + timeoutMs, done);
+    this.open.push(question);
+    return question;
+  }
+
+  private confirmByRound(group: Group, done: OnConfirmed): void {
+    if (group.isRemoved) {
+      done(false);
+      return;
+    }
     if (group.raft.isLeader) {
       this.parts.reads.confirm(group, (index) => done(index !== undefined));
       return;
@@ -101,10 +162,8 @@ export class ReadIndexes {
       done(false);
       return;
     }
-    const { clock } = this.parts;
-    const question = new IndexRequest(group, clock.nowMs() + timeoutMs, done);
-    this.open.push(question);
-    if (this.gathering.size === 0) clock.defer(() => this.ask());
+    const question = this.openRequest(group, done);
+    if (this.gathering.size === 0) this.parts.clock.defer(() => this.ask());
     const byShard: ByShard = this.gathering.get(leaderNode) ?? new Map();
     this.gathering.set(leaderNode, byShard);
     const questions = byShard.get(group.shardId);

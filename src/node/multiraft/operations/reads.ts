@@ -148,7 +148,7 @@ export class ShardReads implements ReadIndexRequester, AppliedFollower, TurnEnde
    * The locks that may hide a committed write. Locks on gates (the internal keys on which writes of the same unique
    * value conflict) are excluded, because no scan, find or watch shows those keys.
    */
-  private hidingLocks({ shardId }: Group): readonly KeyLock[] {
+  hidingLocks({ shardId }: Group): readonly KeyLock[] {
     const { store, maps } = this.parts;
     const table = store.transactionsIn(shardId);
     if (!table.hasLocks) return [];

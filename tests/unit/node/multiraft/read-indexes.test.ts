@@ -1,6 +1,7 @@
 /**
  * Goal: ReadIndex. A replica learns from the leader which index it must reach for a read, with one message per node and
  * turn, and is never wrongly allowed to serve a read. Method: two nodes over an in-memory bus, with fake groups.
+ * Term checks are impossible here; tests/simulation/follower-reads.test.ts covers them.
  */
 import test from '#ava';
 import { type NodeId, nodeId, type ShardId, shardId } from '../../../../src/base/index.js';
@@ -50,7 +51,9 @@ function fixture() {
       reads: {
         confirm: (group, confirm) => void rounds.push({ shard: group.shardId, confirm }),
         serveWaiting: () => {},
+        hidingLocks: () => [],
       },
+      termChecks: { isPossible: () => false, begin: () => false },
     });
     indexes.start();
     return indexes;

@@ -152,9 +152,12 @@ class ClassicEngine implements Engine {
   }
 
   tables(): readonly EngineTable[] {
-    return [...this.level.getProperty('leveldb.sstables').matchAll(tableLine)].map(([, number, bytes, keys]) => ({
+    const listing = this.level.getProperty('leveldb.sstables');
+    const compactedFrom = listing.indexOf('\n--- level 1 ');
+    return [...listing.matchAll(tableLine)].map(({ 1: number, 2: bytes, 3: keys, index }) => ({
       path: join(this.path, `${(number as string).padStart(6, '0')}.ldb`),
       bytes: Number(bytes),
+      isCompacted: index > compactedFrom,
       beginsWith: ({ userKey, sequence, type }) =>
         (keys as string).startsWith(`'${escaped(userKey)}' @ ${sequence} : ${type} .. '`),
       // The key range is not reported: in LevelDB's list of table files, an escaped byte is indistinguishable from

@@ -65,6 +65,8 @@ export type EngineIterator = {
 export type EngineTable = {
   readonly path: string;
   readonly bytes: number;
+  /** False for a file of level 0. That is a flushed write buffer, whose keys may repeat in the other files of its level. */
+  readonly isCompacted: boolean;
   /** Whether the file begins with this key. */
   readonly beginsWith: (key: StoredKey) => boolean;
   /** The first and last key of the file. Undefined if the engine does not report them unambiguously. */

@@ -291,15 +291,16 @@ class RocksEngine implements Engine {
   };
 
   tables(): readonly EngineTable[] {
-    return [...this.db.getProperty('rocksdb.sstables').matchAll(tableLine)].map(
-      ([, number, bytes, first, from, to]) => ({
-        path: join(this.path, `${(number as string).padStart(6, '0')}.sst`),
-        bytes: Number(bytes),
-        beginsWith: ({ userKey, sequence, type }) =>
-          first === `'${userKey.toString('hex').toUpperCase()}' seq:${sequence}, type:${type}`,
-        keys: { gte: Buffer.from(from as string, 'hex'), lte: Buffer.from(to as string, 'hex') },
-      }),
-    );
+    const listing = this.db.getProperty('rocksdb.sstables');
+    const compactedFrom = listing.indexOf('\n--- level 1 ');
+    return [...listing.matchAll(tableLine)].map(({ 1: number, 2: bytes, 3: first, 4: from, 5: to, index }) => ({
+      path: join(this.path, `${(number as string).padStart(6, '0')}.sst`),
+      bytes: Number(bytes),
+      isCompacted: index > compactedFrom,
+      beginsWith: ({ userKey, sequence, type }) =>
+        first === `'${userKey.toString('hex').toUpperCase()}' seq:${sequence}, type:${type}`,
+      keys: { gte: Buffer.from(from as string, 'hex'), lte: Buffer.from(to as string, 'hex') },
+    }));
   }
 
   /**

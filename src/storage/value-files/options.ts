@@ -21,7 +21,7 @@ export type ValueRules = {
 export type ValueLimits = {
   /** Smaller values stay in the tree while it is small. */
   readonly minValueBytes: number;
-  /** Replaces `minValueBytes` while the tree's files have at least `largeTreeBytes` (`Threshold`). */
+  /** Replaces `minValueBytes` while the tree's compacted files have at least `largeTreeBytes` (`Threshold`). */
   readonly minSmallValueBytes: number;
   readonly largeTreeBytes: number;
   /**
@@ -48,7 +48,7 @@ const mebibyte = 1024 * 1024;
 export const defaultValueLimits: ValueLimits = {
   minValueBytes: 512,
   minSmallValueBytes: 128,
-  largeTreeBytes: 128 * mebibyte,
+  largeTreeBytes: 40 * mebibyte,
   minCompressibleBytes: 4096,
   minFileBytes: 4 * mebibyte,
   maxFileBytes: 64 * mebibyte,

@@ -7,7 +7,7 @@ import type { Engine } from '../engine/index.js';
 import type { ValueLimits } from './options.js';
 
 /** Listing the tree's files takes time, so it is repeated only after this share of `largeTreeBytes` has been written. */
-const remeasuredShare = 1 / 16;
+const remeasuredShare = 1 / 8;
 /** The tree keeps the key in any case, so a value must be this many times as long to be worth a second copy of the key. */
 const minValueToKeyRatio = 2;
 
@@ -39,7 +39,9 @@ export class Threshold {
     const { largeTreeBytes } = this.limits;
     this.bytesUntilMeasured = largeTreeBytes * remeasuredShare;
     try {
-      this.isTreeLarge = this.tree.tables().reduce((sum, { bytes }) => sum + bytes, 0) >= largeTreeBytes;
+      // Level 0 is left out, because overwrites fill it however little data there is.
+      const compacted = this.tree.tables().filter(({ isCompacted }) => isCompacted);
+      this.isTreeLarge = compacted.reduce((sum, { bytes }) => sum + bytes, 0) >= largeTreeBytes;
     } catch {
       // The tree has been closed. The batch reports that when it is written.
     }

@@ -50,13 +50,17 @@ for (const type of engineTypes) {
     inDirectory('tables', async (directory) => {
       await fill(type, directory, 'abc', (at) => 1 + at * 7);
       await engineIn(type, directory, async (engine) => {
-        t.is(engine.tables().length, 3);
+        t.deepEqual(
+          engine.tables().map(({ isCompacted }) => isCompacted),
+          [false, false, false],
+        );
         t.deepEqual(await wrongTables(engine), []);
         t.deepEqual(await unreadableRanges(engine, () => {}), []);
         // A compressible block with an incompressible beginning.
         await writeChanges(engine, [['A', `${noise('A', 20_000)}${'x'.repeat(20_000)}`]]);
         await engine.compactRange(Buffer.from('A'), Buffer.from('z'));
         t.deepEqual(await wrongTables(engine), []);
+        t.true(engine.tables().every(({ isCompacted }) => isCompacted));
         // Overwrites, deletes and compacts, also with compressible keys and values.
         for (let round = 0; round < 3; round++) {
           const changes = Array.from({ length: 1000 }, (_, at): Change => {

@@ -27,7 +27,7 @@ const changesOf = (from: number, to: number): Change[] =>
 const ofKeys = { gte: Buffer.from('d'), lt: Buffer.from('e') };
 const { largeTreeBytes } = defaultValueLimits;
 
-/** `tableBytes` is the size that the tree reports. `beforeLookUp` may delay its lookups. */
+/** `tableBytes` is the compacted size that the tree reports, beside a large level 0. `beforeLookUp` may delay its lookups. */
 class Tree {
   putBytes = 0;
   listings = 0;
@@ -37,7 +37,8 @@ class Tree {
     ...this.inner,
     tables: () => {
       this.listings++;
-      return [{ bytes: this.tableBytes } as EngineTable];
+      const flushed = { bytes: 10 * largeTreeBytes, isCompacted: false };
+      return [flushed, { bytes: this.tableBytes, isCompacted: true }] as EngineTable[];
     },
     getMany: (keys, callback) => void this.beforeLookUp(keys.length).then(() => this.inner.getMany(keys, callback)),
     batch: () => {
@@ -108,7 +109,7 @@ test('the last change of a key in a batch counts, whether or not the keys before
 test('a tree that has grown receives an eighth of the bytes, and is not measured for every batch', (t) => {
   const tree = new Tree(0);
   // The tree is measured once in 1,000 values.
-  const limits = { ...defaultValueLimits, largeTreeBytes: 16 * 256_000 };
+  const limits = { ...defaultValueLimits, largeTreeBytes: 8 * 256_000 };
   return over(tree, { limits }, async (engine) => {
     const bytesToLoad = async (from: number): Promise<number> => {
       tree.putBytes = 0;

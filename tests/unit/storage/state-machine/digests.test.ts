@@ -3,7 +3,7 @@
  * in the engine is detected. Method: stores over the in-memory engine, which the test changes directly.
  */
 import test from '#ava';
-import { ringHash } from '../../../../src/protocol/ring/index.js';
+import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
 import type { ShardDigest } from '../../../../src/storage/state-machine/index.js';
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
@@ -93,6 +93,7 @@ test('a store can close while digests are being computed', async (t) => {
 });
 
 test('a digest gives way to scans, however long its slices take', async (t) => {
+  await initHash();
   const digestMs = async (isScanned: boolean): Promise<number> => {
     const clock = new VirtualClock();
     const engine = memoryEngine((action) => clock.defer(action));

@@ -134,6 +134,8 @@ export const featureLevels = {
   keyPages: 15,
   /** A scan can bypass the cache. */
   bulkScans: 15,
+  /** Leaderless buckets are split with their shards. */
+  leaderlessSplits: 15,
   /** A write can keep the expiry time of its key. */
   keptTtls: 15,
   /** Scans and watches can have a filter with wildcards. */

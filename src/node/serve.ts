@@ -406,7 +406,7 @@ function startMirrors({ config, nodeId, clock, logger, host, client }: Serving, 
     ordered,
     sites: {
       settled: async (signal) => host.sites?.settled(signal),
-      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.founding.shards, events as SiteDots),
+      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.shards, events as SiteDots),
       forget: (bucketId, beforeMs) => host.sites?.forget(bucketId, beforeMs),
     },
   });

@@ -7,7 +7,7 @@ import { crc32 } from 'node:zlib';
 import { messageOf } from '../../src/base/index.js';
 import type { OperationRecord } from '../../src/harness/checker/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
-import { foundingShards, type ManagerRequest, type MapBucket } from '../../src/protocol/wire/index.js';
+import { leaderlessShards, type ManagerRequest, type MapBucket } from '../../src/protocol/wire/index.js';
 import { assertLinearizable, checkLeases, engineDelayMs } from './agreement.js';
 import { Violation } from './checks.js';
 import { drawClusterFaults } from './cluster-faults.js';
@@ -17,9 +17,11 @@ import { clusterKinds, type Fault, type FaultKind, faultKinds } from './faults.j
 import { Injection } from './injection.js';
 import { drawBuckets, wishesOf } from './leaderless-buckets.js';
 import { LeaderlessLoad } from './leaderless-load.js';
+import { LeaderlessWatchers } from './leaderless-watchers.js';
 import { Life } from './life.js';
 import type { RunOptions, RunResult } from './run.js';
 import { ScenarioClient } from './scenario-client.js';
+import { ServingWatches } from './serving-watches.js';
 import { clusterBucket, SimCluster } from './sim-cluster.js';
 import { bucketsOf, companyOf, SplitLoad, withSplits } from './split-load.js';
 import { noTransactions } from './transaction-load.js';
@@ -46,6 +48,8 @@ class ClusterSimulation {
   private readonly cluster: SimCluster;
   private readonly workloads: Workload[] = [];
   private readonly leaderless: LeaderlessLoad | undefined;
+  private readonly serving: ServingWatches | undefined;
+  private readonly mergingWatchers: LeaderlessWatchers | undefined;
   private readonly splitLoad: SplitLoad | undefined;
   private readonly administrator: ScenarioClient;
   private readonly orders: ClusterOrders;
@@ -65,7 +69,9 @@ class ClusterSimulation {
     const trace: ClusterSimulation['trace'] = (node, what, fields) => this.trace(node, what, fields);
     const settings = drawNodeSettings(world, options.hasValueFiles);
     const founders = world.pick([3, 3, 4, 5]);
-    const company = options.hasSplits === true ? companyOf(seed) : undefined;
+    const turn = options.hasSplits === true ? companyOf(seed) : undefined;
+    // The checks of Raft watchers would count leaderless writes among a shard's revisions.
+    const company = turn === 'watchers' && options.isLeaderless === true ? 'leaderless' : turn;
     const buckets = options.isLeaderless === true || company === 'leaderless' ? drawBuckets(world) : [];
     const cluster = new SimCluster(
       world,
@@ -78,7 +84,10 @@ class ClusterSimulation {
         management: { downAfterMs: world.pick([1500, 3000, 6000]), maxMoves: world.pick([1, 2, 4]) },
         gossip: { periodMs: world.pick([250, 500]), pingTimeoutMs: 100 },
         buckets: [...wishesOf(buckets), ...bucketsOf(company)],
-        onServing: (node) => this.splitLoad?.moveIn(node),
+        onServing: (node) => {
+          this.splitLoad?.moveIn(node);
+          this.serving?.moveIn(node);
+        },
       },
       trace,
     );
@@ -131,6 +140,10 @@ class ClusterSimulation {
       trace,
       ...this.orders.forInjection,
     });
+    if (buckets.length > 0 && company !== undefined && world.chance(0.5)) {
+      this.serving = new ServingWatches(world);
+      this.mergingWatchers = new LeaderlessWatchers({ world, serving: this.serving, buckets, trace });
+    }
     if (buckets.length > 0) this.leaderless = this.loadOf(buckets);
     if (company !== undefined) this.splitLoad = new SplitLoad(company, world, cluster, trace);
     const kinds = options.kinds ?? usualClusterKinds;
@@ -151,13 +164,21 @@ class ClusterSimulation {
 
   private loadOf(buckets: readonly MapBucket[]): LeaderlessLoad {
     const { world, cluster } = this;
-    const load = { clients: world.between(1, 3), keys: world.pick([1, 3]), thinkMs: world.pick([60, 200, 500]) };
+    // A split takes milliseconds, and needs keys in both halves.
+    const load = this.options.hasSplits
+      ? {
+          clients: world.between(2, 4),
+          keys: world.pick([3, 6]),
+          thinkMs: world.pick([10, 40]),
+          areLasting: this.serving !== undefined,
+        }
+      : { clients: world.between(1, 3), keys: world.pick([1, 3]), thinkMs: world.pick([60, 200, 500]) };
     const leaderless = new LeaderlessLoad(
       {
         world,
         nodes: () => cluster.nodes.filter((node) => !cluster.dead.has(node)),
         members: () => cluster.members,
-        map: () => ({ ...cluster.map, shards: foundingShards(cluster.map) }),
+        map: () => ({ ...cluster.map, shards: leaderlessShards(cluster.map) }),
         buckets,
         trace: (node, what, fields) => this.trace(node, what, fields),
       },
@@ -207,6 +228,7 @@ class ClusterSimulation {
   async run(): Promise<RunResult> {
     const error = await this.findFailure();
     this.leaderless?.close();
+    this.mergingWatchers?.close();
     this.splitLoad?.watches?.close();
     let failure: RunResult['failure'];
     if (error !== undefined) {
@@ -275,6 +297,7 @@ class ClusterSimulation {
     this.splitLoad?.start();
     for (const workload of this.workloads) workload.start();
     this.leaderless?.start();
+    this.mergingWatchers?.start();
     this.connect();
     this.injection.plan(this.faults);
     await world.runUntil(this.faultsEndMs);
@@ -322,6 +345,7 @@ class ClusterSimulation {
     cluster.compareStates();
     cluster.checkLoads();
     await this.leaderless?.judge(endMs);
+    await this.mergingWatchers?.judge();
   }
 
   private async until(condition: () => boolean, endMs: number, what: string): Promise<void> {

@@ -29,8 +29,8 @@ function actorKeptOverRestart(): void {
     return start.call(Leaderless, parts, options);
   };
   const open = ReplicaSet.prototype['openCopy'];
-  ReplicaSet.prototype['openCopy'] = async function (shardId) {
-    const held = await open.call(this, shardId);
+  ReplicaSet.prototype['openCopy'] = async function (...opened) {
+    const held = await open.apply(this, opened);
     const { copy } = held;
     const { store } = this['parts'];
     const node = nodes.get(store) ?? 0;

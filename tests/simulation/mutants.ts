@@ -32,6 +32,7 @@ import { clusterMutants } from './cluster-mutants.js';
 import { followerMutants } from './follower-mutants.js';
 import { entriesLater } from './index-mutants.js';
 import { leaderlessMutants } from './leaderless-mutants.js';
+import { scriptedLeaderlessSplitMutants } from './leaderless-split-mutants.js';
 import { setGetter, setReadonly } from './patching.js';
 import { quorumMutants } from './quorum-mutants.js';
 import { splitMutants } from './split-mutants.js';
@@ -302,6 +303,7 @@ const mutants = {
   ...clusterMutants,
   ...splitMutants,
   ...leaderlessMutants,
+  ...scriptedLeaderlessSplitMutants,
   ...watchMutants,
   ...transactionMutants,
   ...mergingWatchMutants,
@@ -319,6 +321,9 @@ const scriptedMutants: readonly MutantName[] = [
   'follower-commits-other-entry',
   'follower-ignores-locks',
   'any-term-confirms',
+  'clock-counts-outside-its-arc',
+  'former-holders-forgotten',
+  'half-gets-dots-only',
 ];
 export const seededMutantNames = mutantNames.filter((name) => !scriptedMutants.includes(name));
 

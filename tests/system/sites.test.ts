@@ -90,6 +90,8 @@ t.test('two sites write the same buckets', async (t) => {
   toOslo.cut();
   await here.delete('siblings', 'paris/0');
   await there.put('siblings', 'paris/1', 'changed');
+  // Each site comes back with a token from before the other's split.
+  await Promise.all([kvctl(paris, 'shard', 'split', '1'), kvctl(oslo, 'shard', 'split', '2')]);
   await here.put('siblings', 'paris/2', 'one');
   await there.put('siblings', 'paris/2', 'two');
   for (const site of sites) for (let at = 0; at < 5; at++) await site.incr('counter', 'visits', 1);

@@ -18,6 +18,7 @@ import {
   levelOf,
   type MapBucket,
   type ScanPair,
+  splitsLeaderless,
 } from '../../protocol/wire/index.js';
 import { replicaScanOptions, scanOptions } from './accepted-options.js';
 import { type BucketNames, isGone } from './bucket-names.js';
@@ -174,8 +175,9 @@ export class BucketScans {
     const place =
       query === undefined ? oneOfSamePlace(bounds) : ringTag === undefined ? undefined : orderedPrefix(ringTag);
     const isMerging = merging !== undefined;
-    const allRoutes = isMerging ? routes.mergingShards : routes.shards;
-    const routeAt = (position: number) => (isMerging ? routes.mergingRouteAt(position) : routes.routeAt(position));
+    const ignoresSplits = isMerging && !splitsLeaderless(routes.map);
+    const allRoutes = ignoresSplits ? routes.foundingShards : routes.shards;
+    const routeAt = (position: number) => (ignoresSplits ? routes.foundingRouteAt(position) : routes.routeAt(position));
     const possible = place === undefined ? allRoutes : [routeAt(ringHash(place))];
     const shards = replicas === undefined ? possible : possible.filter((route) => beginsIn(route, replicas.ranges));
     if (isOne) presence.avoidOverdue(clock.nowMs());
@@ -184,6 +186,7 @@ export class BucketScans {
         cluster,
         bucketId,
         isMerging,
+        ignoresSplits,
         shards,
         node: replicas && routes.link(replicas.nodeId),
         snapshot,

@@ -19,6 +19,7 @@ import {
   isSuperseded,
   type MapBucket,
   nodeSubject,
+  splitsLeaderless,
 } from '../../protocol/wire/index.js';
 import { NodeLink } from './node-link.js';
 import type { PendingOperation } from './pending-operation.js';
@@ -197,12 +198,17 @@ export class RoutingTable {
     return this.routes[arcAt(this.arcStarts, ringPosition)] as ShardRoute;
   }
 
-  /** The shards for leaderless buckets. These buckets are not split, so their keys stay in the bootstrap shards. */
-  get mergingShards(): readonly ShardRoute[] {
+  /** The shards of the bootstrap. Below feature level 15, the keys of leaderless buckets stay in them. */
+  get foundingShards(): readonly ShardRoute[] {
     return this.founding;
   }
 
+  /** The route for a key of a leaderless bucket. */
   mergingRouteAt(ringPosition: number): ShardRoute {
+    return splitsLeaderless(this.clusterMap) ? this.routeAt(ringPosition) : this.foundingRouteAt(ringPosition);
+  }
+
+  foundingRouteAt(ringPosition: number): ShardRoute {
     return this.founding[arcAt(this.foundingStarts, ringPosition)] as ShardRoute;
   }
 

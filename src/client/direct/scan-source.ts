@@ -41,6 +41,8 @@ export type ScanContext = {
   readonly bucketId: BucketId;
   /** The bucket is leaderless. */
   readonly isMerging: boolean;
+  /** The scan names the shards of the bootstrap: its bucket is leaderless, and it began below feature level 15. */
+  readonly ignoresSplits?: boolean;
   /** All shards that may hold keys of the range. */
   readonly shards: readonly ShardRoute[];
   /** If set, only this node is read from. */
@@ -232,13 +234,13 @@ export class ScanSource {
   }
 
   private async fetchWithin(part: ScanPart, limitMs: number): Promise<PageOutcome> {
-    const { clock, random, progress, isMerging, routes: table } = this.context;
+    const { clock, random, progress, ignoresSplits, routes: table } = this.context;
     const attempt = new PageAttempt(this.context, part, new PageWait(progress, limitMs));
     for (let backOffs = 0; ; ) {
       // The map may change during a scan.
       this.context.checkHistory();
-      attempt.routes = isMerging
-        ? attempt.routes.map(({ arcStart }) => table.mergingRouteAt(arcStart))
+      attempt.routes = ignoresSplits
+        ? attempt.routes.map(({ arcStart }) => table.foundingRouteAt(arcStart))
         : table.present(attempt.routes);
       const { replica, routes } = attempt;
       const [group, ...others] =
@@ -367,6 +369,7 @@ class PageAttempt {
       mapBranches: this.context.routes.branches,
       shardCount: this.context.routes.shards.length,
       withOver,
+      ...(this.context.isMerging && !this.context.ignoresSplits && { namesHalves: true }),
       ...(this.context.snapshot !== undefined && { snapshot: this.context.snapshot.id }),
       ...(this.context.withMemberExpiries === true && { withMemberExpiries: true }),
       ...(this.context.withSizes === true && { withSizes: true }),

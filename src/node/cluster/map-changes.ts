@@ -6,6 +6,7 @@ import {
   type MapChange,
   type MapShard,
   removedBucketsOf,
+  splitsLeaderless,
   withBranch,
   withoutMarks,
 } from '../../protocol/wire/index.js';
@@ -22,9 +23,11 @@ export function applyChange(map: ClusterMap, change: MapChange): ClusterMap {
   const kept = map.nodes.filter(({ id }) => !gone.has(id));
   const added = change.nodes ?? [];
   const lineage = lineageAfter(map.lineage, change);
+  const splitsLate = splitsLeaderless(change) && !splitsLeaderless(map) && map.shards.some(({ split }) => split);
   const next: ClusterMap = withoutMarks({
     ...map,
     ...(change.level === undefined ? {} : { level: change.level }),
+    ...(splitsLate ? { lateSplitEpoch: change.epoch } : {}),
     ...(lineage === undefined ? {} : { lineage }),
     ...(change.recovery === undefined ? {} : { recovery: change.recovery }),
     ...(change.branchMark === undefined

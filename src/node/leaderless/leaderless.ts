@@ -35,20 +35,22 @@ import { TombstoneCollector } from './anti-entropy/tombstone-collector.js';
 import { type CoordinatedRequest, keyOf, refusal } from './coordinator/coordinated-request.js';
 import { LargeObjects, type LargeObjectsParts } from './coordinator/large-objects.js';
 import { ReadCoordinator } from './coordinator/reads.js';
-import { type PageLimits, type ScanAnswer, scanReplicas } from './coordinator/scans.js';
+import type { PageLimits, ScanAnswer } from './coordinator/scans.js';
+import { SplitScans } from './coordinator/split-scans.js';
+import { UpdateReceiver } from './coordinator/update-receiver.js';
 import { WriteCoordinator } from './coordinator/writes.js';
-import { ByteReader } from './crdt/bytes.js';
 import { decodeObject } from './crdt/crdt-object.js';
 import { fieldEdits } from './crdt/edits.js';
 import { ClockPoll } from './nodes/clock-poll.js';
 import type { ClusterTime } from './nodes/cluster-time.js';
-import { HybridClock, maxUpdateAgeMs } from './nodes/hybrid-clock.js';
-import { LeaderlessPeers, notKept, PeerRequest, type RequestHandler } from './nodes/peers.js';
-import { type Maps, PreferenceList } from './nodes/preference-list.js';
-import { Journal, type Urgency } from './replicas/journal.js';
+import { HybridClock } from './nodes/hybrid-clock.js';
+import { LeaderlessPeers } from './nodes/peers.js';
+import { PreferenceList } from './nodes/preference-list.js';
+import { Journal } from './replicas/journal.js';
 import { ReplicaSet } from './replicas/replica-set.js';
+import { ReplicaSplitter } from './replicas/replica-splitter.js';
+import { type MapSource, ShardLayout } from './replicas/shard-layout.js';
 import { nothingShared } from './replicas/shared.js';
-import { readUpdateBatch } from './replicas/update-batch.js';
 import { BackupReader } from './watching/backup-reader.js';
 import { WatchedReplicas } from './watching/watched-replicas.js';
 
@@ -63,7 +65,9 @@ export type LeaderlessParts = {
   readonly wal: Wal;
   /** A separate store, which no Raft group writes to. */
   readonly store: StateMachine;
-  readonly maps: Maps;
+  readonly maps: MapSource;
+  /** Resolves once the current cluster map is durable. */
+  readonly keepMap: () => Promise<void>;
   readonly memory?: LargeObjectsParts['memory'];
   readonly onFatal: (error: unknown) => void;
 };
@@ -103,6 +107,9 @@ const maxWaitMs = 3200;
 export class Leaderless {
   private readonly peers: LeaderlessPeers;
   private readonly places: PreferenceList;
+  private readonly layout: ShardLayout;
+  private readonly splitter: ReplicaSplitter;
+  private readonly scans: SplitScans;
   readonly poll: ClockPoll;
   readonly copies: ReplicaSet;
   readonly comparing: ScrubScheduler;
@@ -124,17 +131,25 @@ export class Leaderless {
     options: LeaderlessOptions,
   ) {
     const { clock, bus, store, maps } = parts;
-    const places = new PreferenceList(maps, options.nodeId, clock);
+    const layout = new ShardLayout(maps);
+    const places = new PreferenceList(layout, options.nodeId, clock);
     const journal = new Journal(parts);
     const copies = new ReplicaSet({
       ...parts,
       journal,
+      layout,
       isNew: (shardId, firstEpoch) => places.isNew(shardId, firstEpoch),
       isReplica: (shardId) => places.isReplica(shardId),
       shared: () => places.shared,
       supportsHeads: () => places.supports('objectHeads'),
     });
-    const peers = new LeaderlessPeers({ bus, clock, ...options, sendsParts: () => places.supports('largeValues') });
+    const peers = new LeaderlessPeers({
+      bus,
+      clock,
+      layout,
+      ...options,
+      sendsParts: () => places.supports('largeValues'),
+    });
     const times = new HybridClock(clock);
     // An unreadable value is not fatal. Its replica has already been marked as damaged, and the requester tries another
     // one.
@@ -144,7 +159,19 @@ export class Leaderless {
     const buckets = (): readonly MapBucket[] =>
       maps.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
     const poll = new ClockPoll({ ...parts, time: clock, peers, places });
-    const shared = { ...parts, onFatal, journal, copies, peers, places, time: clock, times, poll };
+    const shared = {
+      ...parts,
+      maps: layout,
+      layout,
+      onFatal,
+      journal,
+      copies,
+      peers,
+      places,
+      time: clock,
+      times,
+      poll,
+    };
     const large = new LargeObjects({ ...parts, maxPendingWriteBytes: options.limits.maxPendingWriteBytes });
     const reads = new ReadCoordinator({ ...shared, large });
     const writes = new WriteCoordinator({ ...shared, large, reads });
@@ -163,45 +190,27 @@ export class Leaderless {
     reads.onContradiction = (shardId) => comparing.suspect(shardId);
     const stability = new CausalStability(shared);
     const tombstones = new TombstoneCollector({ ...shared, stability });
-    const sites = new Sites({ ...shared, stability, shards: () => maps.current.shards.map(({ id }) => id) });
+    const sites = new Sites({ ...shared, stability, shards: () => layout.arcs.shards });
     const waiting = new HandoffBacklog(shared);
-    const maintenance = new ReplicaMaintenance({ ...shared, waiting, map: () => maps.current });
+    const maintenance = new ReplicaMaintenance({ ...shared, waiting, map: () => layout.current });
     store.useArcs((shardId) => {
-      const shard = maps.shard(shardId);
+      // A half is opened just before the layout has it.
+      const shard = layout.shard(shardId) ?? layout.next?.shard(shardId);
       return { start: shard?.arcStart ?? 0, end: shard?.arcEnd ?? 0 };
     });
     journal.onFlush = () => writes.flush();
-    const keep =
-      (hurry: Urgency): RequestHandler =>
-      (from, request, answer) => {
-        // A batch that was delayed this long is rejected: its sender may have lost the writes since, and tombstone
-        // collection assumes that it never arrives. A time of 0 means that the writes are on the sender's disk.
-        const sentMs = request.long();
-        if (sentMs > 0 && times.ageMs(from, sentMs) > maxUpdateAgeMs) {
-          // The rejection is sent because the sender may still be waiting: a batch also seems old if the sender's clock
-          // was set back.
-          answer((writer) => writer.u8(notKept));
-          return;
-        }
-        // One response acknowledges all batches of the message.
-        let open = 1;
-        const finish = (): void => {
-          if (--open === 0) journal.afterDurable(() => answer(() => {}), hurry);
-        };
-        while (request.hasMore) {
-          const encoded = request.piece();
-          const updateBatch = readUpdateBatch(new ByteReader(encoded));
-          for (const { object } of updateBatch.items) {
-            for (const { timeUs } of object?.entries ?? []) if (timeUs > 0) times.see(timeUs);
-          }
-          open++;
-          copies.with(updateBatch.shardId, (copy) => copy.receive(updateBatch, encoded, finish, hurry));
-        }
-        finish();
-      };
-    peers.answer(PeerRequest.Keep, keep('now'));
-    peers.answer(PeerRequest.KeepInTime, keep('later'));
+    const receiver = new UpdateReceiver(shared);
     peers.onBack = () => exchange.tellSoon();
+    const onSplit = (): void => {
+      exchange.onSplit();
+      receiver.onSplit();
+      copies.beginLacking(layout.current);
+      this.onMap();
+    };
+    const splitter = new ReplicaSplitter({ ...shared, onFatal: parts.onFatal, onSplit });
+    this.layout = layout;
+    this.splitter = splitter;
+    this.scans = new SplitScans({ ...shared, wallMs: () => clock.wallMs() });
     this.places = places;
     this.peers = peers;
     this.poll = poll;
@@ -212,7 +221,7 @@ export class Leaderless {
     this.watched = new WatchedReplicas(shared);
     this.gathered = new BackupReader(shared);
     this.sites = sites;
-    this.living = [peers, poll, journal, exchange, syncClient, maintenance, comparing, tombstones, sites];
+    this.living = [peers, poll, journal, exchange, syncClient, maintenance, comparing, tombstones, sites, splitter];
     this.counting = [waiting, peers, poll, large, reads, writes, syncClient, maintenance, comparing, tombstones, sites];
   }
 
@@ -222,7 +231,7 @@ export class Leaderless {
       if (!leaderless.isStopped) parts.onFatal(error);
     };
     const leaderless: Leaderless = new Leaderless({ ...parts, onFatal }, options);
-    await leaderless.copies.open(parts.maps.current);
+    await leaderless.copies.open();
     for (const { copy } of leaderless.copies) parts.clock.notePassed(copy.mentions.newestMs);
     for (const part of leaderless.living) part.start?.();
     leaderless.onMap();
@@ -231,7 +240,8 @@ export class Leaderless {
 
   /** Opens the local replicas as soon as a leaderless bucket exists, so that the first write does not wait for that. */
   onMap(): void {
-    const { current } = this.parts.maps;
+    this.splitter.follow();
+    const { current } = this.layout;
     if (current.buckets.some((bucket) => isLeaderless(bucket) && !bucket.isRemoved)) this.copies.beginAll(current);
     this.noteShared();
   }
@@ -300,9 +310,7 @@ export class Leaderless {
   }
 
   scan(request: ScanRequest, bucket: LeaderlessBucket, pageLimits: PageLimits, answer: ScanAnswer): void {
-    const { store, clock } = this.parts;
-    const parts = { store, copies: this.copies, places: this.places, wallMs: () => clock.wallMs() };
-    scanReplicas(parts, request, bucket, pageLimits, answer);
+    this.scans.scan(request, bucket, pageLimits, answer);
   }
 
   /** Whether the node is currently considered unreachable. */

@@ -20,7 +20,7 @@ import type { Group } from './groups/group.js';
 import type { RaftGroups } from './groups/groups.js';
 import type { HostOptions } from './groups/options.js';
 import type { HostParts } from './host-parts.js';
-import { foundingView, type LocalMap } from './map/local-map.js';
+import type { LocalMap } from './map/local-map.js';
 import type { Work } from './operations/work-meter.js';
 import { stopGracefully } from './replicas/graceful-stop.js';
 import type { DamagedReplica } from './replicas/open-groups.js';
@@ -130,7 +130,7 @@ export class Host {
     await host.components.rollback.open();
     const { objects: store } = parts;
     if (store !== undefined)
-      host.leaderless = await Leaderless.start({ ...parts, store, maps: foundingView(parts.maps) }, options);
+      host.leaderless = await Leaderless.start({ ...parts, store, keepMap: () => host.saveMap() }, options);
     parts.wal.forgetRecovered();
     for (const part of startOrderOf(host.components)) part.start();
     return host;

@@ -1,6 +1,7 @@
 /**
  * Serves one watch request on a leaderless bucket. Such a bucket has no revisions, so the resume token holds a version
- * vector per shard, taken from the replicas that served it.
+ * vector per shard, taken from the replicas that served it. After a split both halves continue from the vector of the
+ * whole shard, so older tokens stay valid.
  *
  * Invariant: every write that the token covers is reflected in this response or an earlier one.
  */
@@ -24,7 +25,6 @@ import {
   type WatchedReplicas,
   writeContext,
 } from '../leaderless/index.js';
-import type { ShardAt } from './bucket-watch.js';
 import type { ActiveWatchQuery } from './cursor.js';
 import { minHoldMs } from './hold-deadline.js';
 import type { Listener } from './listeners.js';
@@ -39,10 +39,7 @@ const askEveryMs = 500;
 
 export type LeaderlessRequestParts = {
   readonly clock: Clock;
-  readonly copies: Pick<WatchedReplicas, 'find' | 'isHere' | 'hasLost' | 'wallMs'>;
-  readonly shardAt: ShardAt;
-  /** In ring order. */
-  readonly shards: readonly ShardId[];
+  readonly copies: Pick<WatchedReplicas, 'arcs' | 'find' | 'isHere' | 'hasLost' | 'wallMs'>;
   readonly selectionNumber: number;
   readonly listener: Listener;
 };
@@ -92,7 +89,20 @@ function readToken(bytes: Buffer): LeaderlessToken | undefined {
   return { bucketId, selectionNumber, isTold, seen, last: (flags & 2) !== 0 ? last : undefined, missing };
 }
 
-/** Whether the token covers all these dots of the bucket. `shards` must be in ring order. */
+/**
+ * Given one item for each shard of an older layout, returns one for each of `shards`: that of the shard it was split
+ * off. All lists are in ring order. Splits assign ids in ascending order, so the higher ids are the newer shards.
+ */
+function inherited<Item>(shards: readonly ShardId[], items: readonly Item[]): readonly Item[] {
+  if (items.length === shards.length) return items;
+  let at = -1;
+  return shards.map((shardId) => items[shardId <= items.length ? ++at : at] as Item);
+}
+
+/**
+ * Whether the token covers all these dots of the bucket. `shards` must be in ring order. The token and the dots may be
+ * from before a split.
+ */
 export function hasSeen(
   token: string,
   { id }: { readonly id: BucketId },
@@ -103,12 +113,11 @@ export function hasSeen(
     const told = readToken(Buffer.from(token, 'base64url'));
     // A token in the middle of a full listing guarantees nothing yet.
     if (told === undefined || told.last !== undefined || told.bucketId !== id) return false;
-    const { seen } = told;
-    return (
-      seen.length === shards.length &&
-      shards.every((shardId, at) =>
-        [...(events.get(shardId)?.stretches() ?? [])].every(([actor, , last]) => (seen[at]?.get(actor) ?? 0) >= last),
-      )
+    const clocks = shards.flatMap((shardId) => events.get(shardId) ?? []);
+    if (told.seen.length > shards.length || clocks.length < events.size) return false;
+    const seen = inherited(shards, told.seen);
+    return inherited(shards, clocks).every((clock, at) =>
+      [...(clock?.stretches() ?? [])].every(([actor, , last]) => (seen[at]?.get(actor) ?? 0) >= last),
     );
   } catch (error) {
     if (error instanceof RingraftError) return false;
@@ -118,7 +127,8 @@ export function hasSeen(
 
 export class LeaderlessRequest {
   private readonly endsMs: number;
-  private readonly shards: readonly ShardId[];
+  private arcs: WatchedReplicas['arcs'];
+  private shards: readonly ShardId[];
   private seen = new Map<ShardId, VersionVector>();
   /** During a full listing: the last key that was sent. Undefined once the listing is complete. */
   private last: Buffer | undefined = Buffer.alloc(0);
@@ -131,7 +141,7 @@ export class LeaderlessRequest {
    * Dots that the watcher has seen and a replica lacks, while a node that may have them is unreachable. The token
    * carries them until it is known whether they are lost.
    */
-  private readonly missing = new Map<ShardId, VersionVector>();
+  private missing = new Map<ShardId, VersionVector>();
   /** The start of the current series of lookups in which some shard had no reachable replica. */
   private failingSinceMs: number | undefined;
 
@@ -139,20 +149,47 @@ export class LeaderlessRequest {
     private readonly parts: LeaderlessRequestParts,
     private readonly query: ActiveWatchQuery & { readonly bucket: LeaderlessBucket },
   ) {
-    const { selection, since, timeoutMs, isFresh } = query;
+    const { since, timeoutMs, isFresh } = query;
     if (isFresh) throw new RingraftError('BAD_REQUEST', 'in a leaderless bucket nobody knows the newest state');
     if (query.isFromNow === true) {
       throw new RingraftError('BAD_REQUEST', 'a watch of a leaderless bucket cannot skip the existing keys');
     }
-    const { clock, shards, shardAt } = parts;
-    this.endsMs = clock.nowMs() + timeoutMs;
-    this.shards = selection.isExact ? [shardAt(ringHash(selection.prefix))] : shards;
+    this.endsMs = parts.clock.nowMs() + timeoutMs;
+    this.arcs = parts.copies.arcs;
+    this.shards = this.watchedShards;
     if (since === undefined) return;
     const { identity, rest } = partsOfToken(since);
     if (identity !== undefined && query.foreign !== undefined) this.isReset = true;
     else this.goOn(Buffer.from(query.isForSite === true ? since : rest, 'base64url'));
     if (this.isReset) this.resetReason = query.foreign;
     else this.isUnproven = identity !== undefined;
+  }
+
+  private get watchedShards(): readonly ShardId[] {
+    const { isExact, prefix } = this.query.selection;
+    return isExact ? [this.arcs.shardAt(ringHash(prefix))] : this.arcs.shards;
+  }
+
+  /** Assigns the vectors of this layout, or of an older one, to the watched shards. Empty vectors are left out. */
+  private byShard(vectors: readonly VersionVector[]): Map<ShardId, VersionVector> {
+    const all = vectors.length === 0 ? [] : inherited(this.shards, vectors);
+    return new Map(all.flatMap((vector, at) => (vector.size === 0 ? [] : [[this.shards[at] as ShardId, vector]])));
+  }
+
+  /** Returns whether the node has split its shards since the last call. */
+  private followSplits(): boolean {
+    const { arcs } = this.parts.copies;
+    const { shards } = this;
+    if (arcs.shards.length === this.arcs.shards.length) return false;
+    this.arcs = arcs;
+    this.shards = this.watchedShards;
+    this.seen = this.byShard(shards.map((shardId) => this.seen.get(shardId) ?? noContext));
+    this.missing = this.byShard(shards.map((shardId) => this.missing.get(shardId) ?? noContext));
+    return true;
+  }
+
+  private fits({ seen: { length } }: LeaderlessToken): boolean {
+    return length === this.shards.length || (length < this.shards.length && length >= this.arcs.foundingCount);
   }
 
   private goOn(token: Buffer): void {
@@ -163,16 +200,14 @@ export class LeaderlessRequest {
       // because it may have followed a different cluster before.
       if (isOfOthers && this.query.isForSite !== true) throw wrong();
       // The token belongs to an earlier bucket with the same name.
-      if (isOfOthers || told?.bucketId !== this.query.bucket.id || told.seen.length !== this.shards.length) {
+      if (isOfOthers || told?.bucketId !== this.query.bucket.id || !this.fits(told)) {
         this.isReset = true;
         return;
       }
-      this.seen = new Map(this.shards.map((shardId, at) => [shardId, told.seen[at] as VersionVector]));
+      this.seen = this.byShard(told.seen);
       this.isTold = told.isTold;
       this.last = told.last;
-      for (const [at, events] of told.missing.entries()) {
-        if (events.size > 0) this.missing.set(this.shards[at] as ShardId, events);
-      }
+      this.missing = this.byShard(told.missing);
     } catch (error) {
       throw error instanceof RingraftError && error.code === 'CORRUPT' ? wrong() : error;
     }
@@ -226,13 +261,15 @@ export class LeaderlessRequest {
   }
 
   private async find(after: Buffer | undefined): ReturnType<WatchedReplicas['find']> {
-    const shards = this.shards.map((shardId) => ({ shardId, seen: this.seen.get(shardId) ?? noContext }));
     const { turns, selection } = this.query;
     if (after !== undefined) await turns.take(backfillKind(selection));
+    this.followSplits();
+    const shards = this.shards.map((shardId) => ({ shardId, seen: this.seen.get(shardId) ?? noContext }));
     const beganMs = this.parts.clock.nowMs();
     const found = await this.parts.copies.find({ keys: this.keys, shards, after }, () => turns.take('leaderless'));
     // With a filter, a page that is not the last may have examined any number of keys up to its own budget.
     turns.spend(selection.filter !== undefined && found.last !== undefined ? maxRecordsAPage : found.keys.length);
+    if (this.followSplits()) return this.find(after);
     this.failingSinceMs = found.shards.length < shards.length ? (this.failingSinceMs ?? beganMs) : undefined;
     return found;
   }
@@ -278,8 +315,7 @@ export class LeaderlessRequest {
     if (await this.hasDiverged(found)) return this.beginAnew('diverged');
     if (found.shards.length < this.shards.length) return this.without();
     for (const { shardId, seen } of found.shards) {
-      const before = this.seen.get(shardId);
-      this.seen.set(shardId, after.length === 0 || before === undefined ? seen : common(before, seen));
+      this.seen.set(shardId, after.length === 0 ? seen : common(this.seen.get(shardId) ?? noContext, seen));
     }
     for (const one of found.keys) {
       const event = this.eventOf(one);
@@ -306,7 +342,7 @@ export class LeaderlessRequest {
     if (found.shards.some(({ isForgotten }) => isForgotten)) return this.beginAnew();
     const byShard = new Map<ShardId, FoundKey[]>();
     for (const one of found.keys) {
-      const shardId = this.parts.shardAt(ringHash(one.key));
+      const shardId = this.arcs.shardAt(ringHash(one.key));
       const others = byShard.get(shardId);
       if (others === undefined) byShard.set(shardId, [one]);
       else others.push(one);

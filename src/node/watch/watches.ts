@@ -13,7 +13,7 @@ import {
   type Timer,
 } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import type { ClusterMap, MapBucket, ResetReason } from '../../protocol/wire/index.js';
+import { type ClusterMap, leaderlessShards, type MapBucket, type ResetReason } from '../../protocol/wire/index.js';
 import { isLeaderless, type LeaderlessBucket, type WatchedReplicas } from '../leaderless/index.js';
 import { BucketWatch, isPassing, type ShardAt } from './bucket-watch.js';
 import { ChangeRequests, type ChangeRequestsParts } from './change-requests.js';
@@ -29,7 +29,7 @@ import type { Selection } from './prefix-index.js';
 import { backfillKind, ReadAdmission, ReadQueues } from './read-admission.js';
 import { RecentChanges } from './recent-changes.js';
 import type { WatchAnswer } from './response-format.js';
-import { selectionOf } from './resume-token.js';
+import { headOf, selectionOf } from './resume-token.js';
 import { RetainedRemovals } from './retained-removals.js';
 import { SharedValues } from './shared-values.js';
 import { WatchRequest } from './watch-request.js';
@@ -56,7 +56,7 @@ export type WatchedMap = LeaderLocations & {
   readonly current?: ClusterMap;
   /** A snapshot of the current shards. A later split does not change the returned object. */
   readonly layout: Layout;
-  /** The shards before any split, which leaderless buckets use. */
+  /** The shards before any split. */
   readonly founding: Layout;
   isRemoved(bucket: Pick<MapBucket, 'id'>): boolean;
   /** Whether the bucket mirrors a bucket of another cluster. */
@@ -330,8 +330,12 @@ export class Watches {
     const { clock, copies, map, cluster } = this.parts;
     const { bucket, selection } = query;
     if (copies === undefined) throw new RingraftError('BUSY', 'this node has only begun to start');
-    const { shardAt, shards } = map.founding;
-    const parts = { clock, copies, shardAt, shards, selectionNumber: selectionOf(cluster, selection) };
+    // The token is from a node that has finished a split which this node is still making.
+    const shardCount = (query.since !== undefined && headOf(query.since)?.shards) || 0;
+    if (shardCount > copies.arcs.shards.length && map.current && shardCount <= leaderlessShards(map.current).length) {
+      throw new RingraftError('BUSY', 'this node is splitting its leaderless replicas');
+    }
+    const parts = { clock, copies, selectionNumber: selectionOf(cluster, selection) };
     const otherSites = query.isForSite === true ? this.parts.otherSites : undefined;
     otherSites?.heard(bucket, query.since, query.settled);
     return this.listeners.during(bucket.id, selection, async (listener) => {

@@ -136,6 +136,11 @@ export type ClusterMap = {
   readonly lineage?: MapLineage;
   /** The most recent branches of the map's history, oldest first. From feature level 15. */
   readonly branches?: readonly MapBranch[];
+  /**
+   * The epoch from which leaderless buckets follow the splits that were made below feature level 15. Absent: there were
+   * none.
+   */
+  readonly lateSplitEpoch?: number;
   /** Absent: the cluster was never recovered by force. */
   readonly recovery?: MapRecovery;
   /**

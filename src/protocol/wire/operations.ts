@@ -293,6 +293,8 @@ export type ScanRequest = {
   withSizes?: boolean;
   /** The scan reads each key once, so the node does not cache the values. */
   isBulk?: boolean;
+  /** In a leaderless bucket, `shards` have their arcs of `shardCount` and not those of the bootstrap. */
+  namesHalves?: boolean;
   /** The id of the snapshot to read instead of `shards`. Empty or absent: none. */
   snapshot?: string;
   /** How long the sender waits for the page. 0 or absent: not given. */

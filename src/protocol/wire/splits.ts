@@ -30,8 +30,14 @@ export function shardsAtCount({ shards }: Pick<ClusterMap, 'shards'>, shardCount
   return joined;
 }
 
-/** The shards and their arcs at bootstrap. Leaderless replicas always use these. */
+/** The shards and their arcs at bootstrap. */
 export const foundingShards = (map: Pick<ClusterMap, 'shards'>): readonly MapShard[] => shardsAtCount(map, 0);
+
+export const splitsLeaderless = (map: Pick<ClusterMap, 'level'>): boolean => supports(levelOf(map), 'leaderlessSplits');
+
+/** The shards of leaderless buckets. Below feature level 15 they ignore all splits. */
+export const leaderlessShards = (map: Pick<ClusterMap, 'shards' | 'level'>): readonly MapShard[] =>
+  splitsLeaderless(map) ? map.shards : foundingShards(map);
 
 /** The number of shards in the map of that epoch. */
 export const shardCountAt = ({ shards }: Pick<ClusterMap, 'shards'>, epoch: number): number =>

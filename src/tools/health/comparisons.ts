@@ -3,7 +3,7 @@ import { highest, isRingraftError, type NodeId, type ShardId } from '../../base/
 import type { RingraftClient } from '../../client/direct/index.js';
 import {
   type ClusterMap,
-  foundingShards,
+  leaderlessShards,
   type MapBucket,
   type NodeComparisons,
   type ReplicaDifference,
@@ -88,7 +88,7 @@ export function replicasOfBucket(
   map: ClusterMap,
   { found }: ReportedComparisons,
 ): BucketReplicas {
-  const shards = merging === undefined ? map.shards : foundingShards(map);
+  const shards = merging === undefined ? map.shards : leaderlessShards(map);
   const comparisons = shards.flatMap(({ id }) => found.get(id) ?? []);
   return {
     shards: shards.length,

@@ -11,8 +11,8 @@ import { highest, type NodeId, type ShardId } from '../../base/index.js';
 import {
   type ClusterMap,
   type ClusterView,
-  foundingShards,
   type Liveness,
+  leaderlessShards,
   type MapShard,
   type ShardStatus,
 } from '../../protocol/wire/index.js';
@@ -153,7 +153,7 @@ export function reasonToKeep(id: string, situation: Situation): Needed | undefin
 function copiesNeeding(id: string, situation: Situation): Needed | undefined {
   const asked = copiesAsked(situation.map);
   if (asked === 0) return undefined;
-  for (const { id: shard, replicas } of foundingShards(situation.map)) {
+  for (const { id: shard, replicas } of leaderlessShards(situation.map)) {
     const others = replicas.filter(({ nodeId }) => nodeId !== id);
     if (others.length === replicas.length) continue;
     const lacking = others.flatMap(({ nodeId: node }) => {

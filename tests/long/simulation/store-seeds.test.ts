@@ -58,6 +58,8 @@ const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Fe
       ['scan', 'watch'],
     ],
     'scope-not-stored': [['cross-bucket'], ['login']],
+    'half-without-clock': [['leaderless', 'split'], ['leaderless']],
+    'old-scan-misses-halves': [['leaderless', 'split'], ['leaderless']],
     'drop-takes-revision': [
       ['ordered', 'ttl'],
       ['sequence', 'revision index'],

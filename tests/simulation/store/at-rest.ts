@@ -4,7 +4,7 @@
 import { type BucketId, isRingraftError, messageOf, systemBucketId } from '../../../src/base/index.js';
 import { runBucketCommand } from '../../../src/client/admin/index.js';
 import { lock } from '../../../src/client/locks/index.js';
-import { gatesBucketId, type MapBucket } from '../../../src/protocol/wire/index.js';
+import { gatesBucketId, leaderlessShards, type MapBucket } from '../../../src/protocol/wire/index.js';
 import { decodeExpiryKey, SystemKind } from '../../../src/storage/state-machine/records/keys.js';
 import { engineDelayMs } from '../agreement.js';
 import { Violation } from '../checks.js';
@@ -68,10 +68,7 @@ export class AtRest {
       const unsettled = eras.all.find(({ bucket }) => eras.settled(bucket.name) === undefined);
       const left =
         cluster.whatIsLeft() ??
-        leftOfCopies(
-          { ...cluster.map, shards: cluster.map.shards.filter(({ split }) => split === undefined) },
-          cluster.members,
-        ) ??
+        leftOfCopies({ ...cluster.map, shards: leaderlessShards(cluster.map) }, cluster.members) ??
         (unsettled && `a shard serves an earlier ${unsettled.bucket.name}`);
       return left && `${name}: ${left}${cluster.describe()}`;
     };

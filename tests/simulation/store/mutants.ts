@@ -9,6 +9,7 @@ import { CommandBuilder } from '../../../src/node/multiraft/groups/command-build
 import { LedBucket } from '../../../src/node/multiraft/quotas/led-bucket.js';
 import { WildcardFilter } from '../../../src/protocol/wire/index.js';
 import { clientMutants } from '../client-mutants.js';
+import { leaderlessSplitMutants } from '../leaderless-split-mutants.js';
 import { leaseMeetingMutants } from '../lease-mutants.js';
 import { lineageMutants } from '../lineage-mutants.js';
 import { mirrorMutants } from '../mirror-mutants.js';
@@ -56,6 +57,7 @@ export const storeMutants = {
   ...recoveryMutants,
   ...orderedMutants,
   ...snapshotMutants,
+  ...leaderlessSplitMutants,
   'token-of-another-history': lineageMutants['token-of-another-history'],
   'holder-ignores-its-key': holderIgnoresItsKey,
   'history-fills-quota': historyFillsQuota,

@@ -56,7 +56,7 @@ export class CausalStability {
    */
   async ask(shards: readonly ShardId[]): Promise<ReadonlyMap<ShardId, readonly StabilityReport[]> | undefined> {
     const { places, peers, journal, clock } = this.parts;
-    const { others } = places;
+    const { others, shardCount } = places;
     if (others.some((node) => peers.isAway(node))) return undefined;
     const found = new Map<ShardId, readonly StabilityReport[]>();
     for (let from = 0; from < shards.length; from += maxShardsPerRequest) {
@@ -65,7 +65,7 @@ export class CausalStability {
       const durable = new Promise<Report>((resolve) => journal.afterDurable(() => resolve(own)));
       const all = await Promise.all([durable, ...others.map((node) => this.askOne(node, some))]);
       const isCertain = all.every((told) => told !== undefined && Math.abs(told.wallMs - clock.wallMs()) < maxSkewMs);
-      if (!isCertain) return undefined;
+      if (!isCertain || shardCount !== places.shardCount) return undefined;
       for (const shardId of some)
         found.set(
           shardId,

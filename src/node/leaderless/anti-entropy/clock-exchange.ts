@@ -9,6 +9,7 @@
  * Invariants:
  * 1. A replica reports only dots that are on its disk, because other nodes discard data on the strength of that report.
  * 2. A fallback replica is removed only after every replica of the shard has reported all of its dots.
+ * 3. Clocks are exchanged only between nodes with the same layout, and are forgotten when the layout changes.
  */
 import { type Clock, type NodeId, type Random, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
@@ -16,7 +17,7 @@ import { NodeClock } from '../crdt/node-clock.js';
 import type { ClockPoll } from '../nodes/clock-poll.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
+import { type LeaderlessPeers, type Origin, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
@@ -50,10 +51,12 @@ export class ClockExchange {
   /** The last node clocks received from peers, by node and shard. */
   private readonly known = new Map<NodeId, Map<ShardId, NodeClock>>();
   private readonly told = new Map<NodeId, Map<ShardId, SentClock>>();
+  /** The former holders of a shard (`formerHoldersOf`) that have reported that they hold nothing of it. */
+  private readonly emptyHolders = new Map<ShardId, Set<NodeId>>();
 
   constructor(private readonly parts: ClockExchangeParts) {
     parts.copies.onBegun = () => this.tellSoon();
-    parts.peers.answer(PeerRequest.Clocks, (from, request, answer) => this.onRequest(from, request, answer));
+    parts.peers.answer(PeerRequest.Clocks, (...asked) => this.onRequest(...asked));
   }
 
   start(): void {
@@ -76,6 +79,13 @@ export class ClockExchange {
     this.timer?.cancel();
   }
 
+  onSplit(): void {
+    this.known.clear();
+    this.told.clear();
+    this.emptyHolders.clear();
+    if (this.parts.copies.size > 0) this.tellSoon();
+  }
+
   /** The last node clock that `node` reported for the shard. */
   clockOf(node: NodeId, shardId: ShardId): NodeClock | undefined {
     return this.known.get(node)?.get(shardId);
@@ -87,14 +97,28 @@ export class ClockExchange {
     const news = new Map<NodeId, StoredReplica[]>();
     for (const copy of copies) {
       this.settle(copy);
-      for (const node of places.replicasOf(copy.shardId)) {
-        if (node === places.nodeId || !this.isNews(node, copy, nowMs)) continue;
+      const replicas = places
+        .replicasOf(copy.shardId)
+        .filter((node) => node !== places.nodeId && this.isNews(node, copy, nowMs));
+      for (const node of [...replicas, ...this.awaitedHolders(copy)]) {
         const known = news.get(node);
         if (known === undefined) news.set(node, [copy]);
         else known.push(copy);
       }
     }
     for (const [node, some] of news) this.tell(node, some);
+  }
+
+  /** The former holders whose data an incomplete replica may still lack. */
+  private awaitedHolders({ shardId, isWhole, copy }: StoredReplica): readonly NodeId[] {
+    const { places } = this.parts;
+    if (isWhole || !places.isReplica(shardId)) return [];
+    return places.formerHoldersOf(shardId).filter((node) => {
+      const theirs = this.clockOf(node, shardId);
+      return (
+        this.emptyHolders.get(shardId)?.has(node) !== true && (theirs === undefined || !copy.clock.includes(theirs))
+      );
+    });
   }
 
   private isNews(node: NodeId, { shardId, copy }: StoredReplica, nowMs: number): boolean {
@@ -107,7 +131,8 @@ export class ClockExchange {
   }
 
   private tell(node: NodeId, copies: readonly StoredReplica[]): void {
-    const { journal, peers, clock } = this.parts;
+    const { journal, peers, clock, places } = this.parts;
+    const { shardCount } = places;
     const changes = copies.map(({ copy }) => copy.clock.changes);
     const clocks = copies.map(({ shardId, copy }) => ({ shardId, clock: copy.clock.copy() }));
     journal.afterDurable(() =>
@@ -116,11 +141,15 @@ export class ClockExchange {
         PeerRequest.Clocks,
         (writer) => this.write(writer, clocks),
         (answer) => {
-          if (typeof answer === 'string') return;
+          if (typeof answer === 'string' || shardCount !== places.shardCount) return;
           const told = this.sentTo(node);
           const atMs = clock.nowMs();
           for (const [at, { shardId }] of copies.entries()) told.set(shardId, { changes: changes[at] as number, atMs });
-          this.hear(node, answer);
+          const held = new Set(this.hear(node, answer));
+          for (const { shardId } of copies) {
+            if (held.has(shardId) || !places.formerHoldersOf(shardId).includes(node)) continue;
+            this.emptyHolders.set(shardId, (this.emptyHolders.get(shardId) ?? new Set<NodeId>()).add(node));
+          }
         },
         timeoutMs,
       ),
@@ -149,9 +178,14 @@ export class ClockExchange {
    * Responds with the local clocks of the same shards. A replica that belongs on this node is created first if it does
    * not exist yet.
    */
-  private onRequest(from: NodeId, request: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
+  private onRequest(
+    from: NodeId,
+    request: ByteReader,
+    answer: (write: (writer: ByteWriter) => void) => void,
+    origin: Origin,
+  ): void {
     const { copies, places, journal } = this.parts;
-    const shards = this.hear(from, request);
+    const shards = this.hear(from, request, origin.shardCount);
     // A request without shards only polls the wall clock, and need not wait for the disk.
     if (shards.length === 0) {
       answer((writer) => this.write(writer, []));
@@ -160,13 +194,17 @@ export class ClockExchange {
     let open = 1;
     const finish = (): void => {
       if (--open > 0) return;
+      if (!this.accepts(origin.shardCount)) {
+        origin.refuse();
+        return;
+      }
       const own = shards.flatMap((shardId) => {
         const copy = copies.get(shardId);
         return copy === undefined ? [] : [{ shardId, clock: copy.copy.clock.copy() }];
       });
       journal.afterDurable(() => answer((writer) => this.write(writer, own)));
     };
-    for (const shardId of shards) {
+    for (const shardId of this.accepts(origin.shardCount) ? shards : []) {
       if (!places.isReplica(shardId) || copies.get(shardId) !== undefined) continue;
       open++;
       copies.with(shardId, finish);
@@ -174,7 +212,12 @@ export class ClockExchange {
     finish();
   }
 
-  private hear(node: NodeId, reader: ByteReader): readonly ShardId[] {
+  private accepts(shardCount: number): boolean {
+    return shardCount === this.parts.places.shardCount;
+  }
+
+  /** Returns the shards that the message names. `shardCount` identifies the layout of their clocks. */
+  private hear(node: NodeId, reader: ByteReader, shardCount = this.parts.places.shardCount): readonly ShardId[] {
     const { copies, times, poll } = this.parts;
     const wallMs = reader.long();
     times.noteWallOf(node, wallMs);
@@ -187,8 +230,10 @@ export class ClockExchange {
     const shards: ShardId[] = [];
     for (let left = reader.countOf(2); left > 0; left--) {
       const shardId = reader.count() as ShardId;
-      known.set(shardId, NodeClock.read(reader));
+      const clock = NodeClock.read(reader);
       shards.push(shardId);
+      if (!this.accepts(shardCount)) continue;
+      known.set(shardId, clock);
       const copy = copies.get(shardId);
       if (copy !== undefined) this.settle(copy);
     }
@@ -224,7 +269,7 @@ export class ClockExchange {
       if (theirs !== undefined && !peers.isAway(node) && !clock.includes(theirs)) onBehind(copy, node);
     }
     if (!copy.isWhole && !copy.isDoubted && clocks.every((known) => known !== undefined && clock.includes(known))) {
-      copy.adopt(new NodeClock(), true);
+      if (this.awaitedHolders(copy).length === 0) copy.adopt(new NodeClock(), true);
     }
   }
 }

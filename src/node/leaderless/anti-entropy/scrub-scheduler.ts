@@ -194,6 +194,7 @@ export class ScrubScheduler {
 
   private async compare(shardId: ShardId, shard: Shard): Promise<void> {
     const { places, clock, random, logger } = this.parts;
+    const [{ isOrdered }, { shardCount }] = [shard, places];
     shard.isOrdered = false;
     // The retry time, in case this scrub ends without a result.
     shard.dueMs = clock.nowMs() + retryMs;
@@ -201,6 +202,12 @@ export class ScrubScheduler {
     const parts = { ...this.parts, digests: this.digests, isStopped: () => this.isStopped };
     const result = await new Scrub(parts, shardId, places.nodeId, places.replicasOf(shardId)).run();
     if (this.isStopped) return;
+    // A split has interrupted the scrub.
+    if (shardCount !== places.shardCount) {
+      shard.isOrdered ||= isOrdered;
+      shard.dueMs = 0;
+      return;
+    }
     const { missing, odd, difference } = result;
     const nowMs = clock.nowMs();
     shard.last = { index: begunMs, atMs: nowMs, missing, difference };

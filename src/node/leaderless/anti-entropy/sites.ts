@@ -71,7 +71,8 @@ export class Sites {
     for (; !signal.aborted && !this.isStopped; await pauseUnlessAborted(clock, everyMs, signal)) {
       const told = await stability.ask(shards());
       if (told === undefined) continue;
-      if (events === undefined) {
+      // After a split the wait starts again, with the dots of the halves.
+      if (events?.size !== told.size) {
         sinceUs = (clock.wallMs() + maxSkewMs) * 1000;
         events = new Map([...told].map(([shardId, all]) => [shardId, union(all.flatMap((one) => one.clock ?? []))]));
         continue;

@@ -181,7 +181,7 @@ export class SyncClient {
     if (begun === undefined) return;
     const clocks = new Map(shards.map((shardId) => [shardId, readOptionalClock(begun)]));
     const filled = copies.filter(({ shardId }) => clocks.get(shardId) !== undefined);
-    const done = new Progress();
+    const done = new Progress(this.parts.places.shardCount);
     for (const { copy, shardId } of filled) {
       copy.floor = { seen: (clocks.get(shardId) as NodeClock).base, isDone: (key) => done.has(key) };
     }
@@ -251,6 +251,8 @@ export class SyncClient {
     const updateBatches = shards.map(() => readUpdateBatch(new ByteReader(answer.piece())));
     await Promise.all(copies.map((copy) => copy.hold()));
     try {
+      // After a split the full sync starts again, for each half.
+      if (done.shardCount !== places.shardCount) return undefined;
       const own = await scanKeys(store, bucketId, after, upTo, (key) => shards.includes(places.shardOf({ key })));
       for (const [at, copy] of copies.entries()) {
         const updateBatch = updateBatches[at];
@@ -277,6 +279,9 @@ class Progress {
   private readonly buckets = new Set<BucketId>();
   private current: BucketId | undefined;
   private upTo = emptyBytes;
+
+  /** `shardCount` identifies the layout in which the sync began. */
+  constructor(readonly shardCount: number) {}
 
   note(bucketId: BucketId, upTo: Buffer): void {
     if (upTo.length === 0) this.buckets.add(bucketId);

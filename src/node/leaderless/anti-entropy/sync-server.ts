@@ -10,7 +10,7 @@ import { NodeClock } from '../crdt/node-clock.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
-import { keyOfName, nameOf } from '../replicas/object-key.js';
+import { keyOfName, nameOf, type ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch, type UpdateBatch, type UpdateBatchItem } from '../replicas/update-batch.js';
@@ -135,13 +135,18 @@ export class SyncServer {
     }));
     return new Promise((resolve) =>
       copy.do(
-        keys.map(({ key }) => key),
+        keys.flatMap(({ key }) => (this.owns(copy, key) ? key : [])),
         () => {
           const items = [...shown];
           const sent: string[] = [];
           let next: number | undefined;
           let bytes = 0;
           for (const { name, key, events, index } of keys) {
+            // The dot is from before a split, and its key belongs to another half.
+            if (!this.owns(copy, key)) {
+              items.push({ key, events, object: undefined });
+              continue;
+            }
             const object = copy.objectOf(key);
             const size = encodedBytes(object);
             if (sent.length > 0 && bytes + size > this.maxBytes) {
@@ -162,6 +167,10 @@ export class SyncServer {
         },
       ),
     );
+  }
+
+  private owns({ shardId }: StoredReplica, key: ObjectKey): boolean {
+    return this.parts.places.shardOf(key) === shardId;
   }
 
   private async onRange(request: ByteReader, answer: Answer): Promise<void> {

@@ -55,6 +55,8 @@ export type ReplicaView = Found & { readonly node: NodeId };
 type Reading = {
   readonly key: ObjectKey;
   readonly shardId: ReturnType<PreferenceList['shardOf']>;
+  /** Identifies the layout that `shardId` is of. */
+  readonly shardCount: number;
   readonly wanted: number;
   readonly done: (reading: Reading) => void;
   /** After this time, keys that did not fit into a peer's response are not requested again. */
@@ -90,7 +92,9 @@ export class ReadCoordinator {
   readonly counters = { leaderlessReads: 0, readRepairs: 0 };
 
   constructor(private readonly parts: ReadCoordinatorParts) {
-    parts.peers.answer(PeerRequest.Read, (_, request, answer) => this.onRequest(request, answer));
+    parts.peers.answer(PeerRequest.Read, (_, request, answer, { shardCount }) =>
+      this.onRequest(request, answer, shardCount),
+    );
   }
 
   take(asked: CoordinatedRequest): void {
@@ -122,12 +126,10 @@ export class ReadCoordinator {
     this.read(key, wanted, (reading) => {
       const { object, seen } = this.together(reading, reading.found);
       const events = this.eventsOf(key, object, reading.found);
-      this.parts.copies.with(reading.shardId, (copy) => {
-        const updateBatch: UpdateBatch = { shardId: reading.shardId, seen, items: [{ key, events, object }] };
-        copy.receive(updateBatch, encodeUpdateBatch(updateBatch), () =>
-          done(reading.found.filter(({ isWhole }) => isWhole)),
-        );
-      });
+      const updateBatch: UpdateBatch = { shardId: reading.shardId, seen, items: [{ key, events, object }] };
+      this.parts.copies.deliver(updateBatch, encodeUpdateBatch(updateBatch), reading.shardCount, () =>
+        done(reading.found.filter(({ isWhole }) => isWhole)),
+      );
     });
   }
 
@@ -142,12 +144,17 @@ export class ReadCoordinator {
   private read(key: ObjectKey, wanted: number, done: (reading: Reading) => void, asked?: CoordinatedRequest): void {
     const { places, copies, peers, clock } = this.parts;
     const shardId = places.shardOf(key);
+    if (copies.defers(shardId, () => this.read(key, wanted, done, asked))) return;
     const replicas = places.replicasOf(shardId).filter((node) => node !== places.nodeId);
     const there = replicas.filter((node) => !peers.isAway(node));
-    const others = there.length < replicas.length ? [...there, ...places.fallbacksFor(shardId)] : there;
+    const others =
+      there.length < replicas.length
+        ? [...there, ...places.fallbacksFor(shardId)]
+        : [...there, ...places.formerHoldersOf(shardId)];
     const reading: Reading = {
       key,
       shardId,
+      shardCount: places.shardCount,
       wanted,
       done,
       deadlineMs: asked?.deadlineMs ?? clock.nowMs() + maxLookMs,
@@ -300,7 +307,11 @@ export class ReadCoordinator {
   }
 
   /** Serves a peer's read. Decodes only about as much as one response holds, and always the first key. */
-  private onRequest(request: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
+  private onRequest(
+    request: ByteReader,
+    answer: (write: (writer: ByteWriter) => void) => void,
+    shardCount: number,
+  ): void {
     const { copies, places, peers } = this.parts;
     const keys = readWanted(request);
     const all: (Found | undefined)[] = new Array(keys.length);
@@ -314,7 +325,9 @@ export class ReadCoordinator {
         bytes += stored?.length ?? 0;
         const { key, digest } = keys[at] as WantedKey;
         const outline = outlineOf(stored, digest);
-        all[at] = outline ? { ...this.foundIn(copy, key, undefined), ...outline } : this.foundIn(copy, key, stored);
+        const found = outline ? { ...this.foundIn(copy, key, undefined), ...outline } : this.foundIn(copy, key, stored);
+        // A node that has not split yet must not count the dots of a half, or its other half would inherit gaps.
+        all[at] = shardCount < places.shardCount ? { ...found, isLasting: false } : found;
       }
       finishOne();
     };
@@ -326,7 +339,7 @@ export class ReadCoordinator {
       else {
         // Keys that no longer fit into the response are not read.
         const caller = { instead: () => (at < count ? undefined : finishOne) };
-        copies.with(shardId, (copy) => copy.peek(key, (stored) => note(at, copy, stored), caller));
+        copies.withKey(key, (copy) => copy.peek(key, (stored) => note(at, copy, stored), caller));
       }
     }
   }
@@ -409,7 +422,7 @@ export class ReadCoordinator {
     const sentMs = this.parts.time.local.wallMs();
     for (const { node } of behind) {
       this.counters.readRepairs++;
-      if (node === places.nodeId) copies.get(shardId)?.receive(updateBatch, encoded, () => {});
+      if (node === places.nodeId) copies.deliver(updateBatch, encoded, reading.shardCount, () => {});
       else {
         this.repairs++;
         peers.ask(

@@ -37,7 +37,7 @@ export type ScanAnswer = (error: Error | undefined, page: ScanPage) => void;
 export type PageLimits = { readonly maxBytes: number; readonly budget: PageBudget };
 
 /** The first pairs that fit, and at least one. A rendered set or map can be larger than the stored one that the page counted. */
-function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
+export function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
   let bytes = 0;
   const firstOver = pairs.findIndex(({ key, value, memberExpiries, beside }) => {
     bytes += key.length + value.length + Buffer.byteLength(memberExpiries ?? '') + pairOverheadBytes;
@@ -46,6 +46,16 @@ function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
   });
   return firstOver < 0 ? pairs : pairs.slice(0, Math.max(1, firstOver));
 }
+
+export const emptyPage = (notLed: number[]): ScanPage => ({
+  code: 0,
+  message: '',
+  pairs: [],
+  more: false,
+  resumeAfter: emptyBytes,
+  notLed,
+  tellsExpiry: true,
+});
 
 export function scanReplicas(
   { store, copies, places, wallMs }: ScansParts,
@@ -57,15 +67,8 @@ export function scanReplicas(
   // An incomplete replica is not scanned, because it would omit keys.
   const isHere = (shardId: ShardId): boolean => places.isReplica(shardId) && copies.isComplete(shardId);
   const shards = new Set((request.shards as ShardId[]).filter(isHere));
-  const page: ScanPage = {
-    code: 0,
-    message: '',
-    pairs: [],
-    more: false,
-    resumeAfter: emptyBytes,
-    notLed: request.shards.filter((shardId) => !shards.has(shardId as ShardId)),
-    tellsExpiry: true,
-  };
+  const page = emptyPage(request.shards.filter((shardId) => !shards.has(shardId as ShardId)));
+  const { shardCount } = places;
   if (shards.size === 0) {
     answer(undefined, page);
     return;
@@ -89,6 +92,11 @@ export function scanReplicas(
       budget,
     },
     (error, found) => {
+      // A split during the scan has made it skip the keys of the new halves.
+      if (shardCount !== places.shardCount) {
+        answer(error, emptyPage(request.shards));
+        return;
+      }
       const pairs = found.pairs.flatMap(({ key, value, revision, valueBytes = null }): ScanPair[] => {
         const untilMs = visibleUntilIn(revision);
         if (request.keysOnly && untilMs !== undefined) {

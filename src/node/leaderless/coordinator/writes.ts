@@ -92,6 +92,7 @@ export class WriteCoordinator {
       return;
     }
     const shardId = this.shardOf(asked);
+    if (copies.defers(shardId, () => this.take(asked))) return;
     const wrong = this.obstacleTo(asked);
     if (wrong !== undefined) {
       asked.answer(wrong);
@@ -145,8 +146,8 @@ export class WriteCoordinator {
     // A strict removal must see every write that met its quorum, however small the read quorum is.
     const isRemoval = asked.isStrict && actsOnExisting(asked);
     reads.look(asked.key, isRemoval ? Math.max(needed, overlapping) : needed, (views) =>
-      // The local replica may have been removed and created again during the read.
-      copies.with(shardId, (copy) => copy.do([asked.key], () => begin(copy, { views, needed }))),
+      // The local replica may have been removed and created again, or split, during the read.
+      copies.withKey(asked.key, (copy) => copy.do([asked.key], () => begin(copy, { views, needed }))),
     );
   }
 

@@ -11,6 +11,8 @@
  *    the first one.
  * 4. From feature level 15 on, a message that exceeds `max_payload` is sent in parts. An object can exceed it after a
  *    merge, or because it was written through a nats-server with a higher limit.
+ * 5. What is said about a shard holds only within its arc. So a request about shards is served, and its response is
+ *    delivered, only while both nodes have the same layout. Otherwise it fails as `outdated`.
  */
 import { crc32 } from 'node:zlib';
 import type { Clock, NodeId, Timer } from '../../../base/index.js';
@@ -50,12 +52,28 @@ export const PeerRequest = {
   WatchedClocks: 20,
   /** A part of a request that exceeds the message size. Needs feature level 15. */
   Part: 21,
+  /** Another request, from a node that has split shards, with the number of its shards. Needs feature level 15. */
+  InLayout: 22,
+  /** Fetch a page of a scan, for a client that does not know of a split. Needs feature level 15. */
+  Scan: 23,
 } as const;
 export type PeerRequest = (typeof PeerRequest)[keyof typeof PeerRequest];
 
 export const notKept = 1;
 
-export type Failure = 'absent' | 'silent';
+/** The requests that are about keys or the time. Their handlers deal with other layouts themselves. */
+const ofAnyLayout: ReadonlySet<number> = new Set([
+  PeerRequest.Keep,
+  PeerRequest.KeepInTime,
+  PeerRequest.Read,
+  PeerRequest.Clocks,
+  PeerRequest.Forget,
+]);
+
+export type Failure = 'absent' | 'silent' | 'outdated';
+
+/** The layout of a request's sender. `refuse` makes the request fail as `outdated`. */
+export type Origin = { readonly shardCount: number; readonly refuse: () => void };
 type Done = (answer: ByteReader | Failure) => void;
 type Late = (answer: ByteReader) => void;
 /** A request handler. It calls `answer` at most once, immediately or later. */
@@ -63,6 +81,7 @@ export type RequestHandler = (
   from: NodeId,
   request: ByteReader,
   answer: (write: (writer: ByteWriter) => void) => void,
+  origin: Origin,
 ) => void;
 
 type OutstandingRequest = {
@@ -72,12 +91,16 @@ type OutstandingRequest = {
   readonly latestMs: number;
   readonly done: Done;
   readonly late: Late | undefined;
+  /** The layout in which the response is valid; undefined: any. */
+  readonly shardCount: number | undefined;
   isGivenUp: boolean;
 };
 
 const checksumBytes = 4;
 /** Appended to the reply subject for the parts of a response. */
 const partSuffix = 'p';
+/** Appended to the reply subject to refuse a request of another layout. */
+const outdatedSuffix = 'o';
 const sweepMs = 5;
 /** The default timeout is twice the peer's average round trip, within these bounds. */
 const [minTimeoutMs, maxTimeoutMs] = [30, 150];
@@ -101,6 +124,7 @@ export type LeaderlessPeersParts = {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly sendsParts: () => boolean;
+  readonly layout: { readonly shardCount: number; readonly foundingCount: number };
 };
 
 type Peer = {
@@ -180,7 +204,7 @@ export class LeaderlessPeers {
     timeoutMs?: number,
     late?: Late,
   ): void {
-    const { bus, clock, cluster, nodeId } = this.parts;
+    const { bus, clock, cluster, nodeId, layout } = this.parts;
     if (!bus.isConnected('raft')) {
       clock.defer(() => done('absent'));
       return;
@@ -188,10 +212,16 @@ export class LeaderlessPeers {
     const askedMs = clock.nowMs();
     const dueMs = askedMs + (timeoutMs ?? this.timeoutMs(node));
     const latestMs = Math.max(dueMs, askedMs + maxBusyMs);
-    const number = this.asked.add({ node, askedMs, dueMs, latestMs, done, late, isGivenUp: false });
+    const shardCount = ofAnyLayout.has(request) ? undefined : layout.shardCount;
+    const number = this.asked.add({ node, askedMs, dueMs, latestMs, done, late, shardCount, isGivenUp: false });
     const payload = sealed((writer) => {
-      writer.u8(request);
+      const hasSplit = layout.shardCount > layout.foundingCount;
+      writer.u8(hasSplit ? PeerRequest.InLayout : request);
       writer.latin1(nodeId);
+      if (hasSplit) {
+        writer.count(layout.shardCount);
+        writer.u8(request);
+      }
       write(writer);
     });
     const isOversized = payload.length > bus.maxPayloadBytes;
@@ -272,7 +302,7 @@ export class LeaderlessPeers {
   }
 
   private onResponse({ subject, payload, noResponders }: BusMessage): void {
-    const number = Number(subject.slice(this.inbox.length + 1));
+    const number = Number.parseInt(subject.slice(this.inbox.length + 1), 10);
     const asked = this.asked.get(number);
     if (noResponders) {
       if (asked !== undefined) this.peer(asked.node).isAway = true;
@@ -287,7 +317,10 @@ export class LeaderlessPeers {
       peer.usualMs += usualShare * (this.parts.clock.nowMs() - asked.askedMs - peer.usualMs);
       this.hear(asked.node);
     }
-    this.answered(number, reader);
+    const hasSplit = asked?.shardCount !== undefined && asked.shardCount !== this.parts.layout.shardCount;
+    if (!hasSplit && !subject.endsWith(outdatedSuffix)) this.answered(number, reader);
+    else if (asked?.isGivenUp === true) this.asked.take(number);
+    else this.end(number, 'outdated');
   }
 
   private hear(node: NodeId): void {
@@ -299,11 +332,11 @@ export class LeaderlessPeers {
   }
 
   private onRequest(message: BusMessage): void {
-    const { bus } = this.parts;
+    const { bus, layout } = this.parts;
     const { payload, replyTo } = message;
     const reader = opened(payload);
     if (reader === undefined || replyTo === undefined) return;
-    const request = reader.u8();
+    let request = reader.u8();
     const from = reader.latin1() as NodeId;
     this.hear(from);
     if (request === PeerRequest.Part) {
@@ -311,8 +344,20 @@ export class LeaderlessPeers {
       if (whole !== undefined) this.onRequest({ ...message, payload: whole });
       return;
     }
-    this.answerers.get(request)?.(from, reader, (write) => {
-      if (this.isStopped) return;
+    let shardCount = layout.foundingCount;
+    if (request === PeerRequest.InLayout) [shardCount, request] = [reader.count(), reader.u8()];
+    const refuse = (): void => {
+      if (!this.isStopped)
+        bus.publish(
+          'raft',
+          replyTo + outdatedSuffix,
+          sealed(() => {}),
+        );
+    };
+    const isOutdated = (): boolean => !this.serves(request, shardCount);
+    const respond = (write: (writer: ByteWriter) => void): void => {
+      if (isOutdated()) refuse();
+      if (isOutdated() || this.isStopped) return;
       const answer = sealed(write);
       const isOversized = answer.length > bus.maxPayloadBytes;
       if (isOversized && !this.parts.sendsParts()) {
@@ -322,7 +367,13 @@ export class LeaderlessPeers {
       this.counters.copyBytesSent += answer.length;
       if (!isOversized) bus.publish('raft', replyTo, answer);
       else for (const part of this.split(answer)) bus.publish('raft', replyTo + partSuffix, part);
-    });
+    };
+    if (isOutdated()) refuse();
+    else this.answerers.get(request)?.(from, reader, respond, { shardCount, refuse });
+  }
+
+  private serves(request: number, shardCount: number): boolean {
+    return shardCount === this.parts.layout.shardCount || ofAnyLayout.has(request);
   }
 }
 

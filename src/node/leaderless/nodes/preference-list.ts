@@ -20,19 +20,21 @@ import { maxUpdateAgeMs } from './hybrid-clock.js';
 /** This long after a second site began to write a bucket, every write from before has arrived or will be rejected. */
 const latelyMs = 2 * maxUpdateAgeMs;
 
-/** This node's copy of the cluster map. */
+/** This node's copy of the cluster map, with the shards of its own layout. */
 export type Maps = {
   readonly current: ClusterMap;
+  readonly shardCount: number;
   shard(id: ShardId): MapShard | undefined;
   shardAt(ringPosition: number): ShardId;
   bucket(id: MapBucket['id']): MapBucket | undefined;
 };
 
 export class PreferenceList {
-  private epoch = -1;
+  private map: ClusterMap | undefined;
   /** The nodes in ring order, by the hashes of their ids. */
   private ring: readonly { readonly id: NodeId; readonly position: number }[] = [];
   private readonly replicas = new Map<ShardId, readonly NodeId[]>();
+  private readonly formerHolders = new Map<ShardId, readonly NodeId[]>();
   private sharedBuckets = nothingShared;
   /** When this node learned that each bucket is shared. */
   private readonly heardMs = new Map<BucketId, number>();
@@ -49,9 +51,10 @@ export class PreferenceList {
 
   private refresh(): void {
     const { current } = this.maps;
-    if (current.epoch === this.epoch) return;
-    this.epoch = current.epoch;
+    if (current === this.map) return;
+    this.map = current;
     this.replicas.clear();
+    this.formerHolders.clear();
     this.lookForShared(current.buckets);
     this.ring = current.nodes
       .map(({ id }) => ({ id, position: ringHash(Buffer.from(id)) }))
@@ -78,6 +81,11 @@ export class PreferenceList {
       shared.set(id, merging.sharedSince === merging.since ? 'always' : isLate ? 'later' : 'lately');
     }
     this.sharedBuckets = shared;
+  }
+
+  /** Identifies the node's layout. */
+  get shardCount(): number {
+    return this.maps.shardCount;
   }
 
   supports(feature: Feature): boolean {
@@ -115,7 +123,37 @@ export class PreferenceList {
     const { current } = this.maps;
     const epochs = current.buckets.flatMap(({ merging }) => (merging === undefined ? [] : [merging.since ?? 0]));
     const first = lowest(epochs);
+    if (this.formerShardOf(shardId) !== undefined) return false;
     return this.isReplica(shardId) && firstEpoch < first && (this.maps.shard(shardId)?.epoch ?? first) <= first;
+  }
+
+  /**
+   * The shard of the bootstrap that kept this shard's leaderless data until feature level 15, if it was split earlier.
+   * The half may have moved meanwhile, so that none of its replicas has the data.
+   */
+  private formerShardOf(shardId: ShardId): MapShard | undefined {
+    const { lateSplitEpoch: epoch, buckets } = this.maps.current;
+    if (epoch === undefined || !buckets.some(({ merging }) => merging && (merging.since ?? 0) < epoch))
+      return undefined;
+    let [shard, isLate] = [this.maps.shard(shardId), false];
+    while (shard?.split !== undefined) {
+      isLate ||= shard.split.epoch < epoch;
+      shard = this.maps.shard(shard.split.from);
+    }
+    return isLate ? shard : undefined;
+  }
+
+  /** The other nodes that may hold data of the shard from before feature level 15, and are not its replicas. */
+  formerHoldersOf(shardId: ShardId): readonly NodeId[] {
+    this.refresh();
+    let nodes = this.formerHolders.get(shardId);
+    if (nodes === undefined) {
+      const { replicas = [], leaving = [] } = this.formerShardOf(shardId) ?? {};
+      const all = [...replicas.map(({ nodeId }) => nodeId), ...leaving];
+      nodes = all.filter((node) => node !== this.nodeId && !this.isReplica(shardId, node));
+      this.formerHolders.set(shardId, nodes);
+    }
+    return nodes;
   }
 
   isReplica(shardId: ShardId, node = this.nodeId): boolean {

@@ -146,7 +146,19 @@ export class DotKeyMap {
     this.open = new DotChunk();
   }
 
-  private keepRecent(chunk: DotChunk): void {
+  /** The chunks that some replica may lack. Those that are only on disk are given by their indexes. */
+  get chunks(): { readonly inMemory: readonly DotChunk[]; readonly onDisk: readonly number[] } {
+    return {
+      inMemory: [...this.closed.flatMap(({ chunk }) => chunk ?? []), this.open],
+      onDisk: this.closed.flatMap(({ index, chunk }) => (chunk === undefined ? index : [])),
+    };
+  }
+
+  get recentChunks(): readonly DotChunk[] {
+    return this.recent;
+  }
+
+  keepRecent(chunk: DotChunk): void {
     const last = this.recent.at(-1);
     if (last !== undefined && last.size + chunk.size <= maxJoinedDots) {
       chunk.each((actor, number, key) => last.add(actor, number, key));

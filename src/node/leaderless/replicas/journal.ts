@@ -64,6 +64,11 @@ export class Journal {
     return this.earlier.has(shardId);
   }
 
+  /** Whether some log that was recovered at startup has not been opened yet. */
+  get hasUnopened(): boolean {
+    return this.earlier.size > 0;
+  }
+
   /**
    * Opens a shard's log, given the engine's applied index. Returns the entries to replay. `isWhole` is false if entries
    * are missing before or among them.

@@ -18,3 +18,16 @@ export const keyOfName = (name: string): ObjectKey => ({
   bucketId: bucketOfName(name),
   key: Buffer.from(name.slice(1), 'latin1'),
 });
+
+/** Moves the selected entries between two Maps that are keyed by name. */
+export function moveKeys<Value>(
+  from: Map<string, Value>,
+  to: Map<string, Value>,
+  isMoved: (value: Value) => boolean,
+): void {
+  for (const [name, value] of from) {
+    if (!isMoved(value)) continue;
+    from.delete(name);
+    to.set(name, value);
+  }
+}

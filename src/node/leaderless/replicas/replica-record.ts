@@ -9,17 +9,22 @@ export type ReplicaRecord = {
   readonly isDoubted: boolean;
   readonly clock: NodeClock;
   readonly mentions: DotReferences;
+  /** The end of the arc within which the clock counts. Undefined on a node that has split no shard. */
+  readonly arcEnd?: number | undefined;
 };
 
 const format = 1;
-const [wholeFlag, doubtedFlag, mentionsFlag] = [1, 2, 4];
+const [wholeFlag, doubtedFlag, mentionsFlag, arcFlag] = [1, 2, 4, 8];
 const scratch = new ByteWriter();
 
-export function encodeReplicaRecord({ isWhole, isDoubted, clock, mentions }: ReplicaRecord): Buffer {
+export function encodeReplicaRecord({ isWhole, isDoubted, clock, mentions, arcEnd }: ReplicaRecord): Buffer {
   scratch.begin().u8(format);
-  scratch.u8((isWhole ? wholeFlag : 0) | (isDoubted ? doubtedFlag : 0) | mentionsFlag);
+  scratch.u8(
+    (isWhole ? wholeFlag : 0) | (isDoubted ? doubtedFlag : 0) | mentionsFlag | (arcEnd === undefined ? 0 : arcFlag),
+  );
   clock.write(scratch);
   mentions.write(scratch);
+  if (arcEnd !== undefined) scratch.count(arcEnd);
   return scratch.finish();
 }
 
@@ -31,5 +36,6 @@ export function decodeReplicaRecord(bytes: Buffer): ReplicaRecord {
   const hasMentions = (flags & mentionsFlag) !== 0;
   const mentions = hasMentions ? DotReferences.read(reader) : new DotReferences();
   if (!hasMentions) mentions.forget();
-  return { isWhole: (flags & wholeFlag) !== 0, isDoubted: (flags & doubtedFlag) !== 0, clock, mentions };
+  const arcEnd = (flags & arcFlag) === 0 ? undefined : reader.count();
+  return { isWhole: (flags & wholeFlag) !== 0, isDoubted: (flags & doubtedFlag) !== 0, clock, mentions, arcEnd };
 }

@@ -3,15 +3,17 @@
  * first use, and removed after handoff.
  */
 import type { Clock, Logger, Random, ShardId } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
-import { newActor } from './actors.js';
-import type { Journal } from './journal.js';
+import type { Journal, Urgency } from './journal.js';
 import type { ObjectKey } from './object-key.js';
 import { ReadBatcher } from './read-batcher.js';
 import { decodeReplicaRecord } from './replica-record.js';
+import { type Arcs, decodeHalves, encodeHalves, type Halves, type ShardLayout } from './shard-layout.js';
 import type { SharedBuckets } from './shared.js';
 import { StoredReplica } from './stored-replica.js';
+import type { UpdateBatch } from './update-batch.js';
 
 export type ReplicaSetParts = {
   readonly store: StateMachine;
@@ -19,6 +21,8 @@ export type ReplicaSetParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
+  readonly layout: ShardLayout;
+  readonly keepMap: () => Promise<void>;
   /**
    * Whether an empty local replica of the shard starts out complete. `firstEpoch` is the map epoch at which this data
    * directory was first used.
@@ -53,8 +57,13 @@ export class ReplicaSet implements Iterable<StoredReplica> {
   /** The replicas that are being opened or removed, with the actions that wait for them. */
   private readonly changing = new Map<ShardId, ((copy: StoredReplica) => void)[]>();
 
+  /** The shards that are being split, and the work that waits for that. */
+  private paused: { readonly shards: ReadonlySet<ShardId>; readonly waiting: (() => void)[] } | undefined;
+  /** Set while the layout is not on disk. No replica is created before it is. */
+  private storeLayout: (() => Promise<void>) | undefined;
+  private onChanged: () => void = () => {};
+
   private firstEpoch = 0;
-  private shards = 1;
   /** Called when a replica has been created and does not know the clocks of its peers yet. */
   onBegun: () => void = () => {};
   /** Called for every write to a key, before its object is updated. */
@@ -97,11 +106,12 @@ export class ReplicaSet implements Iterable<StoredReplica> {
   }
 
   /** Recovers the stored replicas at startup. */
-  async open(map: ClusterMap): Promise<void> {
-    const { journal, store } = this.parts;
-    this.shards = map.shards.length;
-    this.firstEpoch = await store.copyRecords.firstEpoch(map.epoch);
-    for (const { id } of map.shards) {
+  async open(): Promise<void> {
+    const { journal, store, layout } = this.parts;
+    const stored = await store.copyRecords.open(layout.current.epoch, encodeHalves(layout.next?.halves ?? []));
+    this.firstEpoch = stored.firstEpoch;
+    layout.adopt(decodeHalves(stored.layout));
+    for (const id of layout.arcs.shards) {
       // Finishes an interrupted removal. That is safe: a leaderless replica installs no snapshots, and is removed only
       // after the shard's replicas have all its data.
       if (await store.isInterrupted(id)) await store.removeShard(id);
@@ -151,23 +161,99 @@ export class ReplicaSet implements Iterable<StoredReplica> {
 
   /** Gives every replica a new actor id. */
   renewActors(): void {
-    const { random, clock } = this.parts;
-    for (const held of this.held.values()) {
-      held.copy.beginActor(newActor(random));
-      held.sinceMs = clock.nowMs();
+    for (const held of this.held.values()) held.renewActor();
+  }
+
+  /** Whether the node has no leaderless data at all, so that a split changes only the layout. */
+  get isUnused(): boolean {
+    return this.held.size === 0 && this.changing.size === 0 && !this.parts.journal.hasUnopened;
+  }
+
+  /** Most clusters have no leaderless bucket, so the layout is stored only when a replica is created. */
+  adoptWhileUnused(halves: Halves): void {
+    this.adopt(halves, []);
+    let stored: Promise<void> | undefined;
+    const { keepMap, store } = this.parts;
+    this.storeLayout = () => {
+      stored ??= keepMap().then(() => store.copyRecords.noteLayout(encodeHalves(halves)));
+      return stored;
+    };
+  }
+
+  /** Makes new work on these shards wait until `resume`. Resolves to their replicas, held, once earlier work is done. */
+  async pause(shards: readonly ShardId[]): Promise<readonly StoredReplica[]> {
+    this.paused = { shards: new Set(shards), waiting: [] };
+    await this.storeLayout?.();
+    this.storeLayout = undefined;
+    while (shards.some((shardId) => this.changing.has(shardId))) {
+      await new Promise<void>((resolve) => {
+        this.onChanged = resolve;
+      });
+    }
+    const copies = shards.flatMap((shardId) => this.held.get(shardId) ?? []);
+    await Promise.all(copies.map((copy) => copy.hold()));
+    return copies;
+  }
+
+  /** Opens a replica that a split has stored. It serves nothing before `adopt`. */
+  async openHalf(shardId: ShardId, next: Arcs): Promise<StoredReplica> {
+    const copy = await this.openCopy(shardId, next);
+    this.opening.set(shardId, copy);
+    return copy;
+  }
+
+  adopt(halves: Halves, copies: readonly StoredReplica[]): void {
+    const { layout, journal } = this.parts;
+    const before = layout.arcs;
+    layout.adopt(halves);
+    for (const copy of copies) {
+      this.opening.delete(copy.shardId);
+      this.held.set(copy.shardId, copy);
+    }
+    for (const { id, arcStart } of halves) {
+      if (before.shard(id) !== undefined) continue;
+      const releasedMs = this.releasedMs.get(before.shardAt(arcStart));
+      if (releasedMs !== undefined) this.releasedMs.set(id, releasedMs);
+      // The node has lost its engine, and started from an older map that lacked this shard.
+      if (journal.has(id)) this.with(id, () => {});
     }
   }
 
-  private async openCopy(shardId: ShardId): Promise<StoredReplica> {
-    const { store, journal, logger } = this.parts;
+  resume(copies: readonly StoredReplica[]): void {
+    const waiting = this.paused?.waiting ?? [];
+    this.paused = undefined;
+    for (const copy of copies) copy.release();
+    for (const retry of waiting) retry();
+  }
+
+  /** Returns true if the shard is being split. `retry` is then called afterwards, and must look up its shard again. */
+  defers(shardId: ShardId, retry: () => void): boolean {
+    if (this.paused?.shards.has(shardId) !== true) return false;
+    this.paused.waiting.push(retry);
+    return true;
+  }
+
+  /** `next` is the coming layout, if the replica is a half that the current one lacks. */
+  private async openCopy(shardId: ShardId, next?: Arcs): Promise<StoredReplica> {
+    const { store, journal, logger, layout } = this.parts;
+    const arcs = (): Arcs => (next !== undefined && next.shards.length > layout.shardCount ? next : layout.arcs);
+    const owns = ({ key }: ObjectKey): boolean =>
+      arcs().halves.length === 0 || arcs().shardAt(ringHash(key)) === shardId;
+    const arcEnd = (): number | undefined => (arcs().halves.length === 0 ? undefined : arcs().shard(shardId)?.arcEnd);
     const { appliedIndex } = await store.openShard(shardId);
     const record = await store.copyRecords.of(shardId);
     const copy = new StoredReplica(
       shardId,
-      { ...this.parts, lookUps: this.lookUps, onDamage: (id, error) => this.noteDamage(id, error.message) },
+      {
+        ...this.parts,
+        owns,
+        arcEnd,
+        lookUps: this.lookUps,
+        onDamage: (id, error) => this.noteDamage(id, error.message),
+      },
       record === undefined ? undefined : decodeReplicaRecord(record),
     );
-    copy.events.maxRecentEvents = Math.max(minRecentDots, Math.floor(recentEvents / this.shards));
+    copy.events.maxRecentEvents = Math.max(minRecentDots, Math.floor(recentEvents / arcs().shards.length));
     copy.events.onEvent = (key) => this.onEvent(shardId, key);
     if (record === undefined && appliedIndex > 0) copy.copy.mentions.forget();
     for (let from = 1; ; ) {
@@ -185,6 +271,8 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     for (const { data } of entries) await copy.replay(data, isWhole);
     if (!isWhole) copy.isWhole = false;
     copy.finishReplay(journal.lastIndex(shardId));
+    // The layout was lost with the engine. The clock is that of a half, and is wrong about the keys of the other half.
+    if (copy.narrowestEnd < (arcs().shard(shardId)?.arcEnd ?? 0)) copy.doubt();
     // Logs that the replica started out complete. After a crash before the first engine flush, only the log can show
     // that.
     if (isNew && isWhole) copy.noteWhole(true);
@@ -202,6 +290,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
 
   /** Calls `action` with the shard's replica: synchronously if it exists, otherwise after creating an empty one. */
   with(shardId: ShardId, action: (copy: StoredReplica) => void): void {
+    if (this.paused !== undefined && this.defers(shardId, () => this.with(shardId, action))) return;
     const copy = this.held.get(shardId);
     if (copy !== undefined) {
       action(copy);
@@ -213,6 +302,36 @@ export class ReplicaSet implements Iterable<StoredReplica> {
       this.changing.set(shardId, [action]);
       void this.change(shardId, () => Promise.resolve());
     }
+  }
+
+  /** Like `with`, for the shard that has the key when the action runs. */
+  withKey(key: ObjectKey, action: (copy: StoredReplica) => void): void {
+    const shardId = this.parts.layout.shardAt(ringHash(key.key));
+    if (!this.defers(shardId, () => this.withKey(key, action))) this.with(shardId, action);
+  }
+
+  /**
+   * Applies a batch that was made in the layout of `shardCount` shards, or in an older one. If its shard has been split
+   * here since, every half gets the dots, and the objects of its own keys.
+   */
+  deliver(updateBatch: UpdateBatch, encoded: Buffer, shardCount: number, done: () => void, hurry?: Urgency): void {
+    const shards = this.receiversOf(updateBatch, shardCount);
+    if (this.paused !== undefined) {
+      const retry = (): void => this.deliver(updateBatch, encoded, shardCount, done, hurry);
+      if (shards.some((shardId) => this.defers(shardId, retry))) return;
+    }
+    let open = shards.length;
+    const finish = (): void => {
+      if (--open === 0) done();
+    };
+    for (const shardId of shards) this.with(shardId, (copy) => copy.receive(updateBatch, encoded, finish, hurry));
+  }
+
+  private receiversOf({ shardId, items }: UpdateBatch, shardCount: number): readonly ShardId[] {
+    const { arcs } = this.parts.layout;
+    if (arcs.halves.length === 0) return [shardId];
+    const owners = items.map(({ key }) => arcs.shardAt(ringHash(key.key)));
+    return [...new Set([...arcs.partsOf(shardId, shardCount), ...owners])];
   }
 
   /**
@@ -232,6 +351,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
   private async change(shardId: ShardId, before: () => Promise<void>): Promise<void> {
     try {
       await before();
+      if (this.storeLayout !== undefined) await this.storeLayout();
       const waiting = this.changing.get(shardId) ?? [];
       const isBegun = waiting.length > 0;
       if (isBegun) this.held.set(shardId, await this.openCopy(shardId));
@@ -239,6 +359,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
       if (isBegun) this.onBegun();
       const copy = this.held.get(shardId);
       if (copy !== undefined) for (const action of waiting) action(copy);
+      this.onChanged();
     } catch (error) {
       this.parts.onFatal(error);
     }

@@ -5,7 +5,7 @@
  */
 import type { BucketId } from '../../../base/index.js';
 import type { CrdtObject } from '../crdt/crdt-object.js';
-import { nameOf, type ObjectKey } from './object-key.js';
+import { moveKeys, nameOf, type ObjectKey } from './object-key.js';
 
 type Kept = { readonly key: ObjectKey; readonly sinceMs: number };
 
@@ -30,6 +30,12 @@ export class SiteTombstones {
   /** Records an object that a scan found, unless its key is already tracked. */
   noteFound(key: ObjectKey, object: CrdtObject, nowMs: number): void {
     if (!this.keys.has(nameOf(key))) this.note(key, object, nowMs);
+  }
+
+  /** Moves the keys of a half that was split off to that half's own tracker. */
+  passTo(half: SiteTombstones, isOfHalf: (key: ObjectKey) => boolean): void {
+    half.isFull = this.isFull;
+    moveKeys(this.keys, half.keys, ({ key }) => isOfHalf(key));
   }
 
   /** The keys whose tombstones have not changed since before `timeMs`. */

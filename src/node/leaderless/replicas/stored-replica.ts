@@ -6,10 +6,11 @@
  * 2. One engine batch holds the objects, the clock and the dots of one moment, with the log index that they reflect. A
  *    restart replays the log from that index, and replay is idempotent.
  * 3. Dots are reported to peers only once they are durable in the log (`afterDurable`).
+ * 4. The replica stores no object outside its arc, whatever a batch or a task from before a split names.
  */
 import { assert, type BucketId, type Clock, type IdRanges, type Random, type ShardId } from '../../../base/index.js';
 import { copyEventsKey, copyKey, type DirectShard, type StateMachine } from '../../../storage/state-machine/index.js';
-import { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { ByteReader } from '../crdt/bytes.js';
 import { type CrdtObject, encodeObject, noteStored, objectIn } from '../crdt/crdt-object.js';
 import type { Entry } from '../crdt/entry.js';
 import { beforeAnyExpiryMs, lastExpiryMs, nextExpiryMs } from '../crdt/expiry.js';
@@ -17,14 +18,23 @@ import type { NodeClock } from '../crdt/node-clock.js';
 import { newActor } from './actors.js';
 import { DotChunk, DotKeyMap, type IsKnownToAll } from './dot-key-map.js';
 import type { Journal, Urgency } from './journal.js';
-import { nameOf, type ObjectKey } from './object-key.js';
+import { moveKeys, nameOf, type ObjectKey } from './object-key.js';
 import type { ReadBatcher } from './read-batcher.js';
 import { decodeReplicaRecord, encodeReplicaRecord, type ReplicaRecord } from './replica-record.js';
 import { ReplicaState } from './replica-state.js';
 import { type Caller, ReplicaTasks } from './replica-tasks.js';
 import type { SharedBuckets } from './shared.js';
 import { SiteTombstones } from './site-tombstones.js';
-import { encodeUpdateBatch, inPortions, readUpdateBatch, type UpdateBatch, updateBatchFormat } from './update-batch.js';
+import {
+  decodeStretch,
+  encodeStretch,
+  encodeUpdateBatch,
+  inPortions,
+  readUpdateBatch,
+  type UpdateBatch,
+  updateBatchFormat,
+  withinArc,
+} from './update-batch.js';
 
 type Leaving = { readonly key: ObjectKey; readonly events: number[]; object: CrdtObject };
 
@@ -33,8 +43,6 @@ const trimmedTogether = 16;
 const loggedBatchBytes = 1024 * 1024;
 /** A replica's log holds update batches in their wire format, and entries of these kinds. */
 const entryKinds = { clock: 2, stretch: 3, doubt: 4, mark: 5 } as const;
-
-const scratch = new ByteWriter();
 
 const longAgoMs = 1;
 
@@ -52,6 +60,9 @@ export type StoredReplicaParts = {
   readonly random: Random;
   readonly shared: () => SharedBuckets;
   readonly supportsHeads: () => boolean;
+  readonly owns: (key: ObjectKey) => boolean;
+  /** See `ReplicaRecord`. */
+  readonly arcEnd: () => number | undefined;
   /** Called when stored data is unreadable, so that the replica needs a full sync. */
   readonly onDamage: (shardId: ShardId, error: Error) => void;
 };
@@ -70,6 +81,8 @@ export class StoredReplica {
    */
   isDoubted = false;
   isGone = false;
+  /** The lowest `arcEnd` in the stored record and in the replayed log. */
+  narrowestEnd = Number.POSITIVE_INFINITY;
   /** True while the log is replayed at startup. */
   private isReplaying = true;
   /** A value was unreadable during the replay, so the clocks in the log may describe lost data. */
@@ -110,6 +123,7 @@ export class StoredReplica {
       this.copy.mentions = record.mentions;
       this.isWhole = record.isWhole;
       this.isDoubted = record.isDoubted;
+      this.narrowestEnd = record.arcEnd ?? this.narrowestEnd;
     }
     this.direct.onWriting((batch) => {
       batch.put(copyKey(shardId), this.record());
@@ -119,9 +133,35 @@ export class StoredReplica {
     });
   }
 
-  private record(): Buffer {
+  private record(arcEnd = this.parts.arcEnd()): Buffer {
     const { isWhole, isDoubted, copy } = this;
-    return encodeReplicaRecord({ isWhole, isDoubted, clock: copy.clock, mentions: copy.mentions });
+    return encodeReplicaRecord({ isWhole, isDoubted, clock: copy.clock, mentions: copy.mentions, arcEnd });
+  }
+
+  /**
+   * The records with which a half of this replica begins. `hasLog`: the half has a log from before the engine was lost,
+   * none of which is applied.
+   */
+  recordsOfHalf(arcEnd: number, hasLog: boolean): { readonly position: Buffer; readonly record: Buffer } {
+    return { position: this.direct.positionOfHalf(hasLog ? 0 : 1), record: this.record(arcEnd) };
+  }
+
+  passTombstonesTo(half: StoredReplica): void {
+    const { owns } = half.parts;
+    moveKeys(this.marked, half.marked, owns);
+    moveKeys(this.loose, half.loose, owns);
+    this.kept.passTo(half.kept, owns);
+  }
+
+  /** Called when the replica has become the lowest half of a split. */
+  continueAsHalf(): void {
+    this.renewActor();
+    this.logClock();
+  }
+
+  renewActor(): void {
+    this.copy.beginActor(newActor(this.parts.random));
+    this.sinceMs = this.parts.clock.nowMs();
   }
 
   /** The log index that the store has applied. */
@@ -165,6 +205,7 @@ export class StoredReplica {
   }
 
   private store(key: ObjectKey, object: CrdtObject): void {
+    assert(this.parts.owns(key), 'a replica stores only the keys of its arc');
     const { droppedBuckets } = this.direct;
     if (droppedBuckets.size > 0 && droppedBuckets.has(key.bucketId)) return;
     const isShared = this.parts.shared().has(key.bucketId);
@@ -262,8 +303,10 @@ export class StoredReplica {
     this.do(
       updateBatch.items.map(({ key }) => key),
       () => {
-        const differing = this.copy.receive(updateBatch);
+        const differing = this.copy.receive(withinArc(updateBatch, this.parts.owns));
         this.log(encoded, hurry);
+        // Dots without their objects may count only within this arc, so the log must name it.
+        if (this.parts.arcEnd() !== undefined && updateBatch.items.some(({ object }) => !object)) this.logClock();
         this.announce(differing);
         done();
       },
@@ -278,14 +321,7 @@ export class StoredReplica {
     assert(this.tasks.isHeld, 'nobody writes to a stretch that is being replaced');
     return this.tasks.alone([...updateBatch.items.map(({ key }) => key), ...own], () => {
       const differing = this.copy.receiveStretch(updateBatch.seen, updateBatch.items, own);
-      const encoded = encodeUpdateBatch(updateBatch);
-      scratch.begin().piece(encoded);
-      scratch.count(own.length);
-      for (const { bucketId, key } of own) {
-        scratch.count(bucketId);
-        scratch.piece(key);
-      }
-      this.append(entryKinds.stretch, scratch.finish());
+      this.append(entryKinds.stretch, encodeStretch(updateBatch, own));
       this.announce(differing);
     });
   }
@@ -331,12 +367,7 @@ export class StoredReplica {
         await this.replayBatch(readUpdateBatch(new ByteReader(data)), []);
         break;
       case entryKinds.stretch: {
-        const reader = new ByteReader(bytes);
-        const updateBatch = readUpdateBatch(new ByteReader(reader.piece()));
-        const own: ObjectKey[] = [];
-        for (let left = reader.countOf(2); left > 0; left--) {
-          own.push({ bucketId: reader.count() as BucketId, key: reader.piece() });
-        }
+        const { updateBatch, own } = decodeStretch(bytes);
         await this.replayBatch(updateBatch, own);
         break;
       }
@@ -347,8 +378,9 @@ export class StoredReplica {
       case entryKinds.mark:
         break;
       default: {
+        const { clock, mentions, isWhole, isDoubted, arcEnd } = decodeReplicaRecord(bytes);
+        this.narrowestEnd = Math.min(this.narrowestEnd, arcEnd ?? this.narrowestEnd);
         if (!isLogWhole || this.isReplayDamaged) return;
-        const { clock, mentions, isWhole, isDoubted } = decodeReplicaRecord(bytes);
         this.copy.floor = undefined;
         this.copy.adopt(clock);
         this.copy.mentions = mentions;
@@ -363,8 +395,15 @@ export class StoredReplica {
     return new Promise((resolve) => {
       this.do(keys, () => {
         for (const key of keys) this.storedOf(key);
-        if (own.length === 0) this.copy.receive(updateBatch);
-        else this.copy.receiveStretch(updateBatch.seen, updateBatch.items, own);
+        const { owns } = this.parts;
+        const { seen, items } = updateBatch;
+        if (own.length === 0) this.copy.receive(withinArc(updateBatch, owns));
+        else
+          this.copy.receiveStretch(
+            seen,
+            items.filter(({ key }) => owns(key)),
+            own.filter(owns),
+          );
         resolve();
       });
     });
@@ -410,6 +449,7 @@ export class StoredReplica {
    */
   tidy(key: ObjectKey, upToMs: number, done: (isChanged: boolean) => void, mayForget?: (mark: Entry) => boolean): void {
     this.do([key], () => {
+      if (!this.parts.owns(key)) return;
       const isChanged = this.copy.tidy(key, upToMs, mayForget);
       if (isChanged) this.noteChange();
       done(isChanged);

@@ -3,7 +3,7 @@
  * wire and in the log (docs/data-format.md). Applying a batch twice, or late, is harmless.
  */
 import { type BucketId, RingraftError, type ShardId } from '../../../base/index.js';
-import { type ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, encodeObject, readObject, writeObject } from '../crdt/crdt-object.js';
 import { readContext, type VersionVector, writeContext } from '../crdt/version-vector.js';
 import type { ObjectKey } from './object-key.js';
@@ -13,7 +13,7 @@ export type UpdateBatchItem = {
   readonly key: ObjectKey;
   /** The dots, as a flat list of actor and number pairs. */
   readonly events: readonly number[];
-  /** Undefined if the receiver has already been sent an object that reflects these dots. */
+  /** Undefined if the receiver has already been sent an object that reflects these dots, or the key is outside its arc. */
   readonly object: CrdtObject | undefined;
 };
 
@@ -107,6 +107,38 @@ const scratch = new ByteWriter();
 export function encodeUpdateBatch(updateBatch: UpdateBatch): Buffer {
   writeUpdateBatch(scratch.begin(), updateBatch);
   return scratch.finish();
+}
+
+/** One range of a full sync, for the log. `own` lists the local keys in the range that are not in the batch. */
+export function encodeStretch(updateBatch: UpdateBatch, own: readonly ObjectKey[]): Buffer {
+  const encoded = encodeUpdateBatch(updateBatch);
+  scratch.begin().piece(encoded);
+  scratch.count(own.length);
+  for (const { bucketId, key } of own) {
+    scratch.count(bucketId);
+    scratch.piece(key);
+  }
+  return scratch.finish();
+}
+
+export function decodeStretch(bytes: Buffer): {
+  readonly updateBatch: UpdateBatch;
+  readonly own: readonly ObjectKey[];
+} {
+  const reader = new ByteReader(bytes);
+  const updateBatch = readUpdateBatch(new ByteReader(reader.piece()));
+  const own: ObjectKey[] = [];
+  for (let left = reader.countOf(2); left > 0; left--) {
+    own.push({ bucketId: reader.count() as BucketId, key: reader.piece() });
+  }
+  return { updateBatch, own };
+}
+
+/** The batch without the objects of keys that a replica does not own. Their dots remain, or its clock would have gaps. */
+export function withinArc(updateBatch: UpdateBatch, owns: (key: ObjectKey) => boolean): UpdateBatch {
+  if (updateBatch.items.every(({ key }) => owns(key))) return updateBatch;
+  const items = updateBatch.items.map((item) => (owns(item.key) ? item : { ...item, object: undefined }));
+  return { ...updateBatch, items };
 }
 
 /** Size estimates: per dot of an item, and per batch for the sender's version vector. */

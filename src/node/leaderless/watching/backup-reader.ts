@@ -2,16 +2,18 @@
  * Reads a whole leaderless bucket for a backup, merged from every node. Unlike a quorum read it asks all nodes, because
  * a fallback replica may hold writes that no replica has yet.
  */
-import type { BucketId, NodeId, ShardId } from '../../../base/index.js';
+import { type BucketId, type NodeId, pause, type ShardId } from '../../../base/index.js';
 import type { MapShard } from '../../../protocol/wire/index.js';
 import { scanKeyRange } from '../anti-entropy/key-ranges.js';
 import { type CrdtObject, decodeObject, merged, noObject } from '../crdt/crdt-object.js';
 import { joined, noContext, type VersionVector } from '../crdt/version-vector.js';
-import { PeerRequest } from '../nodes/peers.js';
+import { type Failure, PeerRequest } from '../nodes/peers.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { type Found, type FoundKey, readFound, type WatchedReplicasParts, writeFound } from './watched-replicas.js';
 
 const timeoutMs = 2000;
+/** While nodes split their replicas, a page is requested again this often, at this interval. */
+const [maxAttempts, retryMs] = [20, 100];
 const maxKeys = 1000;
 const maxBytes = 256 * 1024;
 
@@ -46,17 +48,21 @@ export class BackupReader {
   }
 
   /** Reads the page of keys that follow `after`. An empty `after` starts at the first key. */
-  async gather(bucketId: BucketId, after: Buffer): Promise<Gathered> {
-    const { places, peers } = this.parts;
-    const { others } = places;
+  async gather(bucketId: BucketId, after: Buffer, attempt = 1): Promise<Gathered> {
+    const { places, peers, clock } = this.parts;
+    const { others, shardCount } = places;
     // A backup waits for an unreachable node once, and not for each page.
     const isStillSilent = (node: NodeId): boolean =>
       after.length > 0 && this.silent.includes(node) && peers.isAway(node);
     const own = this.here(bucketId, after);
     const answers = await Promise.all(
-      others.map(async (node) => (isStillSilent(node) ? undefined : this.ask(node, bucketId, after))),
+      others.map(async (node) => (isStillSilent(node) ? 'silent' : this.ask(node, bucketId, after))),
     );
-    const found = [await own, ...answers.flatMap((answer) => answer ?? [])];
+    const found = [await own, ...answers.filter((answer) => typeof answer !== 'string')];
+    if (shardCount !== places.shardCount || (answers.includes('outdated') && attempt < maxAttempts)) {
+      await pause(clock, retryMs);
+      return this.gather(bucketId, after, attempt + 1);
+    }
     const [last] = found.flatMap((page) => page.last ?? []).sort(Buffer.compare);
     const pages = found.map(
       ({ keys, shards }): Page => ({
@@ -70,7 +76,7 @@ export class BackupReader {
     const told = [...names]
       .filter((name) => end === undefined || name <= end)
       .sort((one, other) => (one < other ? -1 : 1));
-    const silent = others.filter((_, at) => answers[at] === undefined);
+    const silent = others.filter((_, at) => typeof answers[at] === 'string');
     this.silent = silent;
     // Node clocks do not apply to a bucket that was created as shared.
     const isSaidByClocks = places.shared.get(bucketId) !== 'always';
@@ -109,7 +115,7 @@ export class BackupReader {
     return { keys, shards, last: page.more ? Buffer.from(page.resumeAfter) : undefined };
   }
 
-  private ask(node: NodeId, bucketId: BucketId, after: Buffer): Promise<Found | undefined> {
+  private ask(node: NodeId, bucketId: BucketId, after: Buffer): Promise<Found | Failure> {
     return new Promise((resolve) =>
       this.parts.peers.ask(
         node,
@@ -118,7 +124,7 @@ export class BackupReader {
           writer.count(bucketId);
           writer.piece(after);
         },
-        (answer) => resolve(typeof answer === 'string' ? undefined : readFound(answer)),
+        (answer) => resolve(typeof answer === 'string' ? answer : readFound(answer)),
         timeoutMs,
       ),
     );

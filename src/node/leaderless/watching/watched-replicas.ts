@@ -28,6 +28,7 @@ import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
 import { nameOf, type ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
+import type { Arcs } from '../replicas/shard-layout.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { LostDots, type SeenShard } from './lost-dots.js';
 
@@ -63,6 +64,7 @@ export type WatchedReplicasParts = {
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;
   readonly places: PreferenceList;
+  readonly layout: { readonly arcs: Arcs };
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -106,6 +108,11 @@ export class WatchedReplicas {
    */
   follow(onChange: (bucketId: BucketId, key: Buffer) => void): void {
     this.parts.copies.onEvent = (_, { bucketId, key }) => onChange(bucketId, key);
+  }
+
+  /** The shards of this node's leaderless data. A later split does not change the returned object. */
+  get arcs(): Pick<Arcs, 'shards' | 'shardAt' | 'foundingCount'> {
+    return this.parts.layout.arcs;
   }
 
   /** Whether this node has a complete replica of the shard. Changes of other shards must be polled from peers. */
@@ -206,7 +213,7 @@ export class WatchedReplicas {
     capacityBytes: number | undefined,
     admit?: () => Promise<void>,
   ): Promise<Found> {
-    const { copies } = this.parts;
+    const { copies, places } = this.parts;
     const found: FoundKey[] = [];
     const shards: FoundShard[] = [];
     const heads = asked.reduce((sum, { shardId }) => sum + 2 + (copies.get(shardId)?.copy.clock.base.size ?? 0), 0);
@@ -218,13 +225,15 @@ export class WatchedReplicas {
         return { keys: found, shards, last: undefined, hasMore: true };
       const copy = copies.get(shardId);
       const news = copy === undefined ? { keys: [], seen, isForgotten: false } : newsOf(copy, keys, seen);
-      if (news.keys.length > 0) await admit?.();
+      // A half also has dots of the other halves' keys, which it does not report.
+      const changed = news.keys.filter((key) => places.shardOf(key) === shardId);
+      if (changed.length > 0) await admit?.();
       // The replica may have been removed during the wait. It would then report its keys as deleted, or never respond.
       if (copies.get(shardId) !== copy || !this.isHere(shardId)) continue;
       const some =
         copy === undefined
           ? noKeys
-          : await lookAll(copy, news.keys, capacityBytes === undefined ? maxShardBytes : leftBytes);
+          : await lookAll(copy, changed, capacityBytes === undefined ? maxShardBytes : leftBytes);
       append(found, some?.keys ?? []);
       leftBytes -= some?.bytes ?? 0;
       shards.push({ shardId, seen: news.seen, isForgotten: news.isForgotten || some === undefined });

@@ -234,13 +234,3 @@ const byId = (map: ClusterMap): ReadonlyMap<ShardId, MapShard> =>
  */
 export const isPlacedOn = ({ replicas, leaving }: MapShard, node: NodeId): boolean =>
   leaving.includes(node) || replicas.some(({ nodeId }) => nodeId === node);
-
-/** A live view of the map that ignores all splits. */
-export const foundingView = (maps: LocalMap): Pick<LocalMap, 'current' | 'shard' | 'shardAt' | 'bucket'> => ({
-  get current() {
-    return maps.founding.current;
-  },
-  shard: (id) => maps.founding.shard(id),
-  shardAt: (ringPosition) => maps.founding.shardAt(ringPosition),
-  bucket: (id) => maps.bucket(id),
-});

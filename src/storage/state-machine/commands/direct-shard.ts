@@ -3,7 +3,14 @@
  * key's new state and the applied index. The rest works as for other shards: the cache, the ordered index, expiry
  * hints, and an applied position that is written in the same batch as the changes that it covers.
  */
-import { type BucketId, type IdRanges, levelFor, type ShardId, systemShardId } from '../../../base/index.js';
+import {
+  type BucketId,
+  emptyBytes,
+  type IdRanges,
+  levelFor,
+  type ShardId,
+  systemShardId,
+} from '../../../base/index.js';
 import { KeyChange } from '../../../protocol/wire/index.js';
 import type { Engine, EngineBatch } from '../../engine/index.js';
 import { readAllSoundly } from '../records/isolated-reads.js';
@@ -11,6 +18,7 @@ import { SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
 import { pages, writeBatch } from '../records/ranges.js';
 import { revisionFieldOf } from '../records/visibility.js';
+import { encodePosition } from '../shards/shard-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { KeyWriter } from './key-writer.js';
@@ -29,6 +37,17 @@ export const copyEventsKey = (shardId: ShardId, index: number): Buffer =>
   systemKey(shardId, SystemKind.CopyEvents, index);
 
 export type ReplicaDots = { readonly index: number; readonly bytes: Buffer };
+
+/** The arcs of the leaderless shards that splits have created. */
+const layoutKey = systemKey(systemShardId, SystemKind.Arc);
+
+/** The first records of a replica that a split creates. */
+export type HalfRecords = {
+  readonly shardId: ShardId;
+  readonly position: Buffer;
+  readonly record: Buffer;
+  readonly events: readonly Buffer[];
+};
 
 export class ReplicaRecords {
   constructor(private readonly engine: Engine) {}
@@ -50,18 +69,31 @@ export class ReplicaRecords {
   }
 
   /**
-   * Returns the epoch of the cluster map at which the store was first used. The first call stores `epoch` as that
-   * value.
+   * Returns the epoch of the cluster map at which the store was first used, and the store's layout, which is empty
+   * until a shard is split. The first call stores `epoch` and `layout` as these values.
    */
-  async firstEpoch(epoch: number): Promise<number> {
-    const known = await this.of(systemShardId);
-    if (known !== undefined) return known.readUIntBE(0, 6);
-    await this.noteFirstEpoch(epoch);
-    return epoch;
+  async open(epoch: number, layout: Buffer): Promise<{ readonly firstEpoch: number; readonly layout: Buffer }> {
+    const [known, stored = emptyBytes] = await readAllSoundly(this.engine, [copyKey(systemShardId), layoutKey]);
+    if (known !== undefined) return { firstEpoch: known.readUIntBE(0, 6), layout: stored };
+    await this.noteFirstEpoch(epoch, layout);
+    return { firstEpoch: epoch, layout };
   }
 
-  async noteFirstEpoch(epoch: number): Promise<void> {
+  /** Stores a new layout, atomically with the replicas that it adds. */
+  async noteLayout(layout: Buffer, halves: readonly HalfRecords[] = []): Promise<void> {
     const batch = this.engine.batch();
+    batch.put(layoutKey, layout);
+    for (const { shardId, position, record, events } of halves) {
+      batch.put(systemKey(shardId, SystemKind.Position), position);
+      batch.put(copyKey(shardId), record);
+      for (const [at, bytes] of events.entries()) batch.put(copyEventsKey(shardId, at + 1), bytes);
+    }
+    await writeBatch(batch, true);
+  }
+
+  async noteFirstEpoch(epoch: number, layout: Buffer = emptyBytes): Promise<void> {
+    const batch = this.engine.batch();
+    if (layout.length > 0) batch.put(layoutKey, layout);
     const record = Buffer.alloc(6);
     record.writeUIntBE(epoch, 0, 6);
     batch.put(copyKey(systemShardId), record);
@@ -115,6 +147,12 @@ export class DirectShard {
   /** Drops a removed bucket. Its data is deleted in the background. */
   drop(bucketId: BucketId): void {
     if (this.shard.drop(bucketId)) this.writer.noteDropped(this.shard, bucketId);
+  }
+
+  /** The position record of a half that is split off this shard, and whose own log continues from `appliedIndex`. */
+  positionOfHalf(appliedIndex: number): Buffer {
+    const { featureLevel, appliedTerm, revision, timeMs, sessionTimeMs, configuration } = this.shard;
+    return encodePosition({ featureLevel, appliedIndex, appliedTerm, revision, timeMs, sessionTimeMs, configuration });
   }
 
   /** Records that the caller's log is applied up to this index. */

@@ -28,7 +28,7 @@ import {
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type ClusterMap,
-  foundingShards,
+  leaderlessShards,
   liveBucket,
   type MapShard,
   type ShardStatus,
@@ -148,7 +148,7 @@ export class Survivors {
   }
 
   private shardsOf({ bucket, options }: Reading): readonly MapShard[] {
-    const shards = bucket.mode === 'leaderless' ? foundingShards(this.map) : this.map.shards;
+    const shards = bucket.mode === 'leaderless' ? leaderlessShards(this.map) : this.map.shards;
     const bounds = scanBounds(options);
     const ringTag = liveBucket(this.map.buckets, bucket.name)?.ringTag;
     const place = ringTag === undefined ? bounds && oneOfSamePlace(bounds) : orderedPrefix(ringTag);

@@ -21,6 +21,7 @@ function setUp({ sendsParts = true } = {}) {
       cluster: 'test',
       nodeId: nodeId as NodeId,
       sendsParts: () => sendsParts,
+      layout: { shardCount: 1, foundingCount: 1 },
     });
     peers.start();
     return peers;

@@ -53,13 +53,12 @@ async function ask(since: string | undefined, selectionNumber = 5) {
     {
       clock,
       copies: {
+        arcs: { shardAt: () => shard, shards: [shard], foundingCount: 1 },
         isHere: () => true,
         hasLost: async () => false,
         wallMs: () => clock.wallMs(),
         find: async () => ({ keys, shards, last: undefined }),
       },
-      shardAt: () => shard,
-      shards: [shard],
       selectionNumber,
       listener: new Listener(clock),
     },
@@ -111,4 +110,20 @@ test('a token names the dots that it has seen', async (t) => {
   t.false(hasSeen(answer.since, bucket, [shard], upTo(4)));
   t.false(hasSeen(answer.since, { id: 4 as BucketId }, [shard], upTo(3)), 'it is of another bucket');
   t.false(hasSeen('no token', bucket, [shard], upTo(3)));
+});
+
+test('after a split, a token must cover the dots of both halves, whichever is older', async (t) => {
+  const { answer } = await ask((await ask(undefined)).answer.since);
+  const half = 2 as ShardId;
+  const dots = (actor: number, last: number) => {
+    const events = new NodeClock();
+    events.addUpTo(actor, last);
+    return events;
+  };
+  const covers = (...events: (readonly [ShardId, NodeClock])[]) =>
+    hasSeen(answer.since, bucket, [shard, half], new Map(events));
+  t.true(covers([shard, dots(ours, 3)]));
+  t.false(covers([shard, dots(ours, 4)]));
+  t.true(covers([shard, dots(ours, 3)], [half, dots(ours, 3)]));
+  t.false(covers([shard, dots(ours, 3)], [half, dots(ours + 1000, 1)]), 'the half has written since');
 });

@@ -30,8 +30,14 @@ test('a backfill through deleted keys ends its page at the budget, and the next 
   const ask = (since: string | undefined) =>
     new LeaderlessRequest(
       {
-        ...{ clock, shardAt: () => shardId, shards: [shardId], selectionNumber: 1, listener: new Listener(clock) },
-        copies: { find, isHere: () => true, hasLost: async () => false, wallMs: () => 0 },
+        ...{ clock, selectionNumber: 1, listener: new Listener(clock) },
+        copies: {
+          arcs: { shardAt: () => shardId, shards: [shardId], foundingCount: 1 },
+          find,
+          isHere: () => true,
+          hasLost: async () => false,
+          wallMs: () => 0,
+        },
       },
       {
         bucket: { id: 1, merging: { kind: 'siblings' } } as never,
@@ -58,7 +64,7 @@ test('a replica that leaves the node while a request waits for its turn is not r
   const copies = new WatchedReplicas({
     copies: { get: () => (isHeld ? copy : undefined), isComplete: () => isHeld },
     peers: { answer: () => {}, maxBytes: 100_000 },
-    places: { nodeId: 'n1', isReplica: () => isHeld },
+    places: { nodeId: 'n1', isReplica: () => isHeld, shardOf: () => shardId },
   } as unknown as WatchedReplicasParts);
   const asked = { keys: { bucketId: key.bucketId, prefix: key.key, isExact: true }, shards, after: undefined };
   const found = await copies.find(asked, async () => {

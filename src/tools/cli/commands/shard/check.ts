@@ -1,7 +1,12 @@
 /** kvctl shard check: starts a consistency check of the replicas of shards, and waits for the result. */
 import { RingraftError, type ShardId } from '../../../../base/index.js';
 import { listed, parseDuration, parseId } from '../../../../base/text/index.js';
-import type { ClusterMap, MapShard, ShardComparison } from '../../../../protocol/wire/index.js';
+import {
+  type ClusterMap,
+  type MapShard,
+  type ShardComparison,
+  splitsLeaderless,
+} from '../../../../protocol/wire/index.js';
 import { type ComparisonKind, fetchComparisons } from '../../../health/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, optionalText, texts } from '../../frame/command.js';
@@ -17,10 +22,10 @@ function shardsAsked(map: ClusterMap, asked: readonly number[]): readonly MapSha
   return asked.length === 0 ? shards : shards.filter(({ id }) => asked.includes(id));
 }
 
-/** Returns the shards that hold leaderless data. The system shard and shards created by splits hold none. */
-const leaderlessAmong = ({ buckets, system }: ClusterMap, shards: readonly MapShard[]): readonly MapShard[] =>
-  buckets.some(({ merging, isRemoved }) => merging !== undefined && !isRemoved)
-    ? shards.filter(({ id, split }) => id !== system.id && split === undefined)
+/** Returns the shards that hold leaderless data. The system shard holds none. */
+const leaderlessAmong = (map: ClusterMap, shards: readonly MapShard[]): readonly MapShard[] =>
+  map.buckets.some(({ merging, isRemoved }) => merging !== undefined && !isRemoved)
+    ? shards.filter(({ id, split }) => id !== map.system.id && (split === undefined || splitsLeaderless(map)))
     : [];
 
 const isEqual = ({ difference, missing }: ShardComparison): boolean =>

@@ -32,6 +32,7 @@ import type { Selection } from './prefix-index.js';
 import { backfillKind, maxRecordsAPage } from './read-admission.js';
 import type { WatchAnswer, WatchEvent } from './response-format.js';
 import { leaderlessVersion, partsOfToken, withIdentity } from './resume-token.js';
+import { readVectors, writeVectors } from './token-vectors.js';
 
 const retryMs = 50;
 /** The polling interval for shards that have no replica on this node. */
@@ -82,7 +83,8 @@ function readToken(bytes: Buffer): LeaderlessToken | undefined {
   const flags = reader.u8();
   const bucketId = reader.count();
   const selectionNumber = reader.count();
-  const seen = Array.from({ length: reader.countOf(1) }, () => readContext(reader));
+  const length = reader.countOf(1);
+  const seen = (flags & 8) === 0 ? Array.from({ length }, () => readContext(reader)) : readVectors(reader, length);
   const last = Buffer.from(reader.piece());
   const missing = (flags & 4) === 0 ? [] : seen.map(() => readContext(reader));
   const isTold = (flags & 1) !== 0;
@@ -216,11 +218,19 @@ export class LeaderlessRequest {
   private told(isCaughtUp: boolean): WatchAnswer {
     const writer = new ByteWriter();
     writer.u8(leaderlessVersion);
-    writer.u8((isCaughtUp ? 1 : 0) | (this.last === undefined ? 0 : 2) | (this.missing.size === 0 ? 0 : 4));
+    const hasHalves = this.shards.length > this.arcs.foundingCount;
+    writer.u8(
+      (isCaughtUp ? 1 : 0) |
+        (this.last === undefined ? 0 : 2) |
+        (this.missing.size === 0 ? 0 : 4) |
+        (hasHalves ? 8 : 0),
+    );
     writer.count(this.query.bucket.id);
     writer.count(this.parts.selectionNumber);
     writer.count(this.shards.length);
-    for (const shardId of this.shards) writeContext(writer, this.seen.get(shardId) ?? noContext);
+    const vectors = this.shards.map((shardId) => this.seen.get(shardId) ?? noContext);
+    if (hasHalves) writeVectors(writer, vectors);
+    else for (const vector of vectors) writeContext(writer, vector);
     writer.piece(this.last ?? Buffer.alloc(0));
     if (this.missing.size > 0) {
       for (const shardId of this.shards) writeContext(writer, this.missing.get(shardId) ?? noContext);

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { emptyBytes, isRingraftError, type ShardId, systemShardId } from '../../src/base/index.js';
-import type { Leaderless } from '../../src/node/leaderless/index.js';
+import type { Leaderless, LeaderlessBucket } from '../../src/node/leaderless/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import {
   leaderlessShards,
@@ -14,6 +14,7 @@ import {
   splitsLeaderless,
 } from '../../src/protocol/wire/index.js';
 import { SystemKind, systemKey } from '../../src/storage/state-machine/records/keys.js';
+import { putOperation } from '../support/put-operation.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { foundingScan } from './founding-scan.js';
 import { copiesOf, leaderlessOf, leftOfCopies } from './leaderless-buckets.js';
@@ -52,6 +53,13 @@ class Story {
 
   async put(keys: readonly string[]): Promise<void> {
     for (const key of keys) await this.s.wait(this.s.client.raw.put('carts', key, key));
+  }
+
+  putAt(node: string, key: string): Promise<unknown> {
+    const bucket = this.bucket as LeaderlessBucket;
+    const operation = putOperation({ bucketId: bucket.id, key: Buffer.from(key) });
+    const { life } = this.s.node(node);
+    return this.s.wait(new Promise((resolve) => life?.run(() => this.on(node).take(operation, bucket, resolve))));
   }
 
   async delete(keys: readonly string[]): Promise<void> {
@@ -147,7 +155,7 @@ test(
 test(
   'a node that splits late loses no key and revives none, and the tombstones of both halves are collected',
   clusterScenario(options, async (t, s) => {
-    const [story, keys, later] = [new Story(s), named(12), named(8, 'later')];
+    const [story, keys, later] = [new Story(s), named(12), named(12, 'later')];
     await story.begin(keys);
     // The node keeps serving with the whole shard.
     story.delaySplits('n3', true);
@@ -159,10 +167,12 @@ test(
     s.mend();
     await s.run(3000);
     t.deepEqual([...copiesOf(s.node('n3').host).keys()], [lower]);
-    // Now only that node can be asked, and it sends its writes to the others for the whole shard.
-    for (const node of ['n1', 'n2']) s.cluster.network.cut('c1', node, 0);
-    await story.put(later.slice(4));
-    s.mend();
+    // Its writes name the whole shard, and the others store each in the right half.
+    const late = later.slice(4);
+    t.true(late.some(isUpper) && !late.every(isUpper));
+    for (const key of late) await story.putAt('n3', key);
+    await s.run(100);
+    t.deepEqual(await story.scan('n1'), [...keys.slice(8), ...later]);
     s.node('n3').crash(true);
     s.node('n3').start();
     await story.rest();

@@ -69,9 +69,7 @@ class ClusterSimulation {
     const trace: ClusterSimulation['trace'] = (node, what, fields) => this.trace(node, what, fields);
     const settings = drawNodeSettings(world, options.hasValueFiles);
     const founders = world.pick([3, 3, 4, 5]);
-    const turn = options.hasSplits === true ? companyOf(seed) : undefined;
-    // The checks of Raft watchers would count leaderless writes among a shard's revisions.
-    const company = turn === 'watchers' && options.isLeaderless === true ? 'leaderless' : turn;
+    const company = options.hasSplits === true ? companyOf(seed) : undefined;
     const buckets = options.isLeaderless === true || company === 'leaderless' ? drawBuckets(world) : [];
     const cluster = new SimCluster(
       world,
@@ -84,10 +82,7 @@ class ClusterSimulation {
         management: { downAfterMs: world.pick([1500, 3000, 6000]), maxMoves: world.pick([1, 2, 4]) },
         gossip: { periodMs: world.pick([250, 500]), pingTimeoutMs: 100 },
         buckets: [...wishesOf(buckets), ...bucketsOf(company)],
-        onServing: (node) => {
-          this.splitLoad?.moveIn(node);
-          this.serving?.moveIn(node);
-        },
+        onServing: (node) => this.splitLoad?.moveIn(node),
       },
       trace,
     );
@@ -145,7 +140,7 @@ class ClusterSimulation {
       this.mergingWatchers = new LeaderlessWatchers({ world, serving: this.serving, buckets, trace });
     }
     if (buckets.length > 0) this.leaderless = this.loadOf(buckets);
-    if (company !== undefined) this.splitLoad = new SplitLoad(company, world, cluster, trace);
+    if (company !== undefined) this.splitLoad = new SplitLoad(company, world, cluster, trace, this.serving);
     const kinds = options.kinds ?? usualClusterKinds;
     const plan = { untilMs: this.faultsEndMs, nodes: cluster.nodes.length };
     // Nodes of the first release have neither leaderless buckets nor splits.

@@ -51,14 +51,20 @@ export function bucketsOf(company: Company | undefined): NonNullable<SimClusterO
 export class SplitLoad {
   readonly watches: WatchLoad | undefined;
   readonly transactions: TransactionLoad | undefined;
-  private readonly serving: ServingWatches | undefined;
 
-  constructor(company: Company, world: World, cluster: SimCluster, trace: WatchLoadParts['trace']) {
+  /** `serving` is given if other watchers use it too, because a node can have only one watch service. */
+  constructor(
+    company: Company,
+    world: World,
+    cluster: SimCluster,
+    trace: WatchLoadParts['trace'],
+    private readonly serving?: ServingWatches,
+  ) {
     const { network } = cluster;
     if (company === 'transactions')
       this.transactions = new TransactionLoad({ world, network, nodes: () => cluster.members });
     if (company !== 'watchers') return;
-    this.serving = new ServingWatches(world);
+    this.serving ??= new ServingWatches(world);
     const watches = new WatchLoad({ world, network, serving: this.serving, map: () => cluster.map, trace });
     this.watches = watches;
     const { afterEvent } = world;

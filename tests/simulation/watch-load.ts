@@ -59,10 +59,12 @@ class Truth {
   readonly newest = new Map<ShardId, number>();
   private readonly note = ChangeRing.prototype.note;
 
-  open(): void {
+  /** Leaderless replicas count their writes too, under the same shard ids, but those numbers are not revisions. */
+  open(isLeaderless: (bucketId: MapBucket['id']) => boolean): void {
     const { note, made, newest, ofKeys } = this;
     ChangeRing.prototype.note = function (this: ChangeRing, head: ChangeHead, kind, bucketId, key, value, expiresAtMs) {
       note.call(this, head, kind, bucketId, key, value, expiresAtMs);
+      if (isLeaderless(bucketId)) return;
       const { shardId } = head as unknown as { readonly shardId: ShardId };
       const { revision } = head;
       newest.set(shardId, Math.max(newest.get(shardId) ?? 0, revision));
@@ -293,8 +295,8 @@ export class WatchLoad {
   }
 
   start(): void {
-    const { world, network } = this.parts;
-    this.truth.open();
+    const { world, network, map } = this.parts;
+    this.truth.open((bucketId) => map().buckets.some(({ id, merging }) => id === bucketId && merging !== undefined));
     const { removalsSince } = this;
     // Removal records are kept for an hour, longer than any run, so pretend occasionally that they are gone.
     const forgets = (): boolean => this.between(0, 19) === 0;

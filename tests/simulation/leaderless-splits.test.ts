@@ -3,14 +3,17 @@
  * that move, clients that know of no split, and shards that were split below feature level 15.
  */
 import test from '#ava';
-import { emptyBytes, isRingraftError, type ShardId, systemShardId } from '../../src/base/index.js';
+import { emptyBytes, isRingraftError, type NodeId, type ShardId, systemShardId } from '../../src/base/index.js';
 import type { Leaderless, LeaderlessBucket } from '../../src/node/leaderless/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import {
+  copiesSubject,
   leaderlessShards,
   type MapBucket,
   type MapShard,
   middleOf,
+  OperationKind,
+  type OperationResult,
   splitsLeaderless,
 } from '../../src/protocol/wire/index.js';
 import { SystemKind, systemKey } from '../../src/storage/state-machine/records/keys.js';
@@ -19,6 +22,7 @@ import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { foundingScan } from './founding-scan.js';
 import { copiesOf, leaderlessOf, leftOfCopies } from './leaderless-buckets.js';
 import { ServingWatches } from './serving-watches.js';
+import { Traffic } from './traffic.js';
 import { pagesOf } from './watch-load.js';
 
 const [lower, upper] = [1, 2] as [ShardId, ShardId];
@@ -56,10 +60,14 @@ class Story {
   }
 
   putAt(node: string, key: string): Promise<unknown> {
+    return this.s.wait(this.beginAt(node, OperationKind.Put, key));
+  }
+
+  beginAt(node: string, kind: OperationKind, key: string): Promise<OperationResult> {
     const bucket = this.bucket as LeaderlessBucket;
-    const operation = putOperation({ bucketId: bucket.id, key: Buffer.from(key) });
+    const operation = putOperation({ kind, bucketId: bucket.id, key: Buffer.from(key) });
     const { life } = this.s.node(node);
-    return this.s.wait(new Promise((resolve) => life?.run(() => this.on(node).take(operation, bucket, resolve))));
+    return new Promise((resolve) => life?.run(() => this.on(node).take(operation, bucket, resolve)));
   }
 
   async delete(keys: readonly string[]): Promise<void> {
@@ -191,6 +199,35 @@ test(
       compared.map(({ shardId, missing, difference }) => [shardId, missing, difference]).sort(),
       [lower, upper].map((shardId) => [shardId, undefined, undefined]),
     );
+  }),
+);
+
+test(
+  'a read that spans a split does not give the dots of one half to the other',
+  clusterScenario(options, async (t, s) => {
+    const [story, keys] = [new Story(s), named(8)];
+    await story.begin(keys);
+    story.delaySplits('n1', true);
+    await story.split();
+    await s.until(() => ['n2', 'n3'].every((node) => copiesOf(s.node(node).host).size === 2), 5000, 'the others split');
+    const key = keys.find(isUpper) as string;
+    // The second write replaces the first, so a clock that got only its dot would keep a gap.
+    for (let times = 0; times < 2; times++) await story.putAt('n2', key);
+    await s.run(50);
+    // The first peer does not respond, and the second is asked after the split.
+    const first = s.map.shards[0]?.replicas.find(({ nodeId }) => nodeId !== 'n1')?.nodeId as NodeId;
+    const heal = new Traffic(s.cluster.network).lose(
+      ({ from, message }) => from === 'n1' && message.subject === copiesSubject('sim', first),
+    );
+    const read = story.beginAt('n1', OperationKind.Get, key);
+    story.delaySplits('n1', false);
+    t.is(String((await s.wait(read)).value), 'v');
+    heal();
+    await story.rest();
+    const actor = copiesOf(s.node('n2').host).get(upper)?.copy.actor as number;
+    const hasDot = (shardId: ShardId): boolean | undefined =>
+      copiesOf(s.node('n1').host).get(shardId)?.copy.clock.has(actor, 2);
+    t.deepEqual([hasDot(lower), hasDot(upper)], [false, true]);
   }),
 );
 

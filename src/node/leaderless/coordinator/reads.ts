@@ -125,7 +125,7 @@ export class ReadCoordinator {
   look(key: ObjectKey, wanted: number, done: (replicas: readonly ReplicaView[]) => void): void {
     this.read(key, wanted, (reading) => {
       const { object, seen } = this.together(reading, reading.found);
-      const events = this.eventsOf(key, object, reading.found);
+      const events = this.eventsOf(reading, object, reading.found);
       const updateBatch: UpdateBatch = { shardId: reading.shardId, seen, items: [{ key, events, object }] };
       this.parts.copies.deliver(updateBatch, encodeUpdateBatch(updateBatch), reading.shardCount, () =>
         done(reading.found.filter(({ isWhole }) => isWhole)),
@@ -398,10 +398,12 @@ export class ReadCoordinator {
 
   /**
    * The dots whose effects the merged object fully reflects. Empty for a bucket that two sites write, because its dots
-   * may be the other site's, which no clock of this site tracks.
+   * may be the other site's, which no clock of this site tracks. Also empty if this node has split shards during the
+   * read: the batch goes to every half, and the dots of one half would leave a permanent gap in the others' clocks.
    */
-  private eventsOf(key: ObjectKey, object: CrdtObject, found: readonly Found[]): readonly number[] {
-    return this.parts.places.shared.has(key.bucketId) ? [] : eventsOf(object, found);
+  private eventsOf({ key, shardCount }: Reading, object: CrdtObject, found: readonly Found[]): readonly number[] {
+    const { places } = this.parts;
+    return places.shared.has(key.bucketId) || shardCount !== places.shardCount ? [] : eventsOf(object, found);
   }
 
   /** Read repair: sends the merged object to the complete replicas that returned a different one. */
@@ -416,7 +418,7 @@ export class ReadCoordinator {
     const behind = lasting.filter((one) => one.isWhole && !hasSameEntries(one.object, object));
     if (behind.length === 0 || this.repairs >= maxRepairs) return;
     const { peers, places, copies } = this.parts;
-    const events = this.eventsOf(key, object, lasting);
+    const events = this.eventsOf(reading, object, lasting);
     const updateBatch: UpdateBatch = { shardId, seen, items: [{ key, events, object }] };
     const encoded = encodeUpdateBatch(updateBatch);
     const sentMs = this.parts.time.local.wallMs();

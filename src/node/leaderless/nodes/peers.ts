@@ -12,13 +12,15 @@
  * 4. From feature level 15 on, a message that exceeds `max_payload` is sent in parts. An object can exceed it after a
  *    merge, or because it was written through a nats-server with a higher limit.
  * 5. What is said about a shard holds only within its arc. So a request about shards is served, and its response is
- *    delivered, only while both nodes have the same layout. Otherwise it fails as `outdated`.
+ *    delivered, only while both nodes have the same layout. Otherwise it fails as `outdated`. So does any request from a
+ *    node that is known to have split at other positions.
  */
 import { crc32 } from 'node:zlib';
 import type { Clock, NodeId, Timer } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import { copiesSubject, PartCollector, partsOf, peerReserveBytes } from '../../../protocol/wire/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import type { ShardLayout } from '../replicas/shard-layout.js';
 import { InFlight } from './in-flight.js';
 
 export const PeerRequest = {
@@ -52,7 +54,7 @@ export const PeerRequest = {
   WatchedClocks: 20,
   /** A part of a request that exceeds the message size. Needs feature level 15. */
   Part: 21,
-  /** Another request, from a node that has split shards, with the number of its shards. Needs feature level 15. */
+  /** Another request, from a node that has split shards, with its layout. Needs feature level 15. */
   InLayout: 22,
   /** Fetch a page of a scan, for a client that does not know of a split. Needs feature level 15. */
   Scan: 23,
@@ -124,7 +126,7 @@ export type LeaderlessPeersParts = {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly sendsParts: () => boolean;
-  readonly layout: { readonly shardCount: number; readonly foundingCount: number };
+  readonly layout: Pick<ShardLayout, 'shardCount' | 'foundingCount' | 'digestAt'>;
 };
 
 type Peer = {
@@ -220,6 +222,7 @@ export class LeaderlessPeers {
       writer.latin1(nodeId);
       if (hasSplit) {
         writer.count(layout.shardCount);
+        writer.count(layout.digestAt(layout.shardCount));
         writer.u8(request);
       }
       write(writer);
@@ -345,7 +348,13 @@ export class LeaderlessPeers {
       return;
     }
     let shardCount = layout.foundingCount;
-    if (request === PeerRequest.InLayout) [shardCount, request] = [reader.count(), reader.u8()];
+    let isForeign = false;
+    if (request === PeerRequest.InLayout) {
+      shardCount = reader.count();
+      const digest = reader.count();
+      isForeign = shardCount <= layout.shardCount && digest !== layout.digestAt(shardCount);
+      request = reader.u8();
+    }
     const refuse = (): void => {
       if (!this.isStopped)
         bus.publish(
@@ -368,7 +377,7 @@ export class LeaderlessPeers {
       if (!isOversized) bus.publish('raft', replyTo, answer);
       else for (const part of this.split(answer)) bus.publish('raft', replyTo + partSuffix, part);
     };
-    if (isOutdated()) refuse();
+    if (isForeign || isOutdated()) refuse();
     else this.answerers.get(request)?.(from, reader, respond, { shardCount, refuse });
   }
 

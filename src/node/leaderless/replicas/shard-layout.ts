@@ -3,9 +3,12 @@
  * (`replica-splitter.ts`), so for a moment it may have fewer shards than the map, or than a peer.
  *
  * Invariants:
- * 1. A layout only ever gains shards, in the order of their ids. So the number of its shards identifies it.
+ * 1. A layout only ever gains shards, in the order of their ids. So the number of its shards identifies it within one
+ *    history of the cluster map. After a forced recovery or a rollback of disks, a node of another history may have
+ *    made as many splits at other positions. Its `digestAt` differs.
  * 2. The arcs are stored with the data, and do not depend on the map. Only the replicas of a shard come from the map.
  */
+import { crc32 } from 'node:zlib';
 import type { ShardId } from '../../../base/index.js';
 import { arcAt, ringSize } from '../../../protocol/ring/index.js';
 import {
@@ -49,6 +52,7 @@ export class Arcs {
   readonly foundingCount: number;
   private readonly starts: readonly number[];
   private readonly indexes: ReadonlyMap<ShardId, number>;
+  private readonly digests = new Map<number, number>();
 
   constructor(
     readonly source: ClusterMap,
@@ -75,6 +79,16 @@ export class Arcs {
   }
 
   readonly shardAt = (ringPosition: number): ShardId => this.shards[arcAt(this.starts, ringPosition)] as ShardId;
+
+  /** A checksum of the splits that led to the layout of `shardCount` shards, which is this one or an earlier one. */
+  digestAt(shardCount: number): number {
+    let digest = this.digests.get(shardCount);
+    if (digest === undefined) {
+      digest = crc32(encodeHalves(this.halves.filter(({ id }) => id <= shardCount)));
+      this.digests.set(shardCount, digest);
+    }
+    return digest;
+  }
 
   /** The shards that cover the arc which `id` had in the layout of `shardCount` shards. The first is `id` itself. */
   partsOf(id: ShardId, shardCount: number): readonly ShardId[] {
@@ -109,6 +123,10 @@ export class ShardLayout {
 
   get foundingCount(): number {
     return this.known.foundingCount;
+  }
+
+  digestAt(shardCount: number): number {
+    return this.known.digestAt(shardCount);
   }
 
   shard(id: ShardId): MapShard | undefined {

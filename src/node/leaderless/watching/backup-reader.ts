@@ -2,7 +2,7 @@
  * Reads a whole leaderless bucket for a backup, merged from every node. Unlike a quorum read it asks all nodes, because
  * a fallback replica may hold writes that no replica has yet.
  */
-import { type BucketId, type NodeId, pause, type ShardId } from '../../../base/index.js';
+import { type BucketId, type NodeId, pause, RingraftError, type ShardId } from '../../../base/index.js';
 import type { MapShard } from '../../../protocol/wire/index.js';
 import { scanKeyRange } from '../anti-entropy/key-ranges.js';
 import { type CrdtObject, decodeObject, merged, noObject } from '../crdt/crdt-object.js';
@@ -47,7 +47,10 @@ export class BackupReader {
     });
   }
 
-  /** Reads the page of keys that follow `after`. An empty `after` starts at the first key. */
+  /**
+   * Reads the page of keys that follow `after`. An empty `after` starts at the first key. Rejects with TIMEOUT if this
+   * node keeps another layout than half of the nodes that respond, so that the caller asks another node.
+   */
   async gather(bucketId: BucketId, after: Buffer, attempt = 1): Promise<Gathered> {
     const { places, peers, clock } = this.parts;
     const { others, shardCount } = places;
@@ -59,9 +62,13 @@ export class BackupReader {
       others.map(async (node) => (isStillSilent(node) ? 'silent' : this.ask(node, bucketId, after))),
     );
     const found = [await own, ...answers.filter((answer) => typeof answer !== 'string')];
-    if (shardCount !== places.shardCount || (answers.includes('outdated') && attempt < maxAttempts)) {
+    const outdated = answers.filter((answer) => answer === 'outdated').length;
+    if (shardCount !== places.shardCount || (outdated > 0 && attempt < maxAttempts)) {
       await pause(clock, retryMs);
       return this.gather(bucketId, after, attempt + 1);
+    }
+    if (outdated >= found.length) {
+      throw new RingraftError('TIMEOUT', `${places.nodeId} and ${outdated} other nodes have not made the same splits`);
     }
     const [last] = found.flatMap((page) => page.last ?? []).sort(Buffer.compare);
     const pages = found.map(

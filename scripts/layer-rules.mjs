@@ -141,6 +141,7 @@ export const allowed = {
     'base/text',
     'node/api',
     'node/cluster',
+    'node/leaderless',
     'node/multiraft',
     'protocol/config',
     'protocol/metrics',

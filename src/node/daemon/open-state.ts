@@ -18,7 +18,7 @@ import {
   RingraftError,
   type ShardId,
 } from '../../base/index.js';
-import { type ClusterMap, leaderlessShards } from '../../protocol/wire/index.js';
+import type { ClusterMap } from '../../protocol/wire/index.js';
 import {
   type Engine,
   isDiskFullError,
@@ -29,7 +29,8 @@ import {
 } from '../../storage/engine/index.js';
 import { copyReadable, leaderlessPart, rangesOfPart, savedMapIn } from '../../storage/state-machine/index.js';
 import { decodeSavedMap } from '../cluster/index.js';
-import { allShards, arcOf, LocalMap, type LogFacts } from '../multiraft/index.js';
+import { salvageReplicas } from '../leaderless/index.js';
+import { allShards, LocalMap, type LogFacts } from '../multiraft/index.js';
 import type { StateDirectory } from './state-directory.js';
 
 /**
@@ -181,10 +182,8 @@ async function build(
     const maps = new LocalMap(map);
     const shards = allShards(map).map(({ id }) => ({ shardId: id, arc: maps.firstArcOf(id) }));
     const leftOut = await copyReadable({ clock, from: old, to: next, damaged, shards, goesOn });
-    const leaderless = leaderlessShards(map).map((shard) => ({ shardId: shard.id, arc: arcOf(shard) }));
-    // Leaderless data that is left out is restored from the other nodes.
     const part = { from: leaderlessPart(old), to: leaderlessPart(next), damaged: rangesOfPart(damaged, old.tables()) };
-    await copyReadable({ clock, ...part, shards: leaderless, goesOn });
+    await salvageReplicas({ clock, ...part, goesOn }, map);
     return leftOut;
   } finally {
     await next.close();

@@ -16,4 +16,5 @@ export {
 export { shareMemory } from './memory.js';
 export { ClusterTime } from './nodes/cluster-time.js';
 export { isLeaderlessGroup } from './replicas/journal.js';
+export { salvageReplicas } from './replicas/replica-salvage.js';
 export type { Found, FoundKey, WatchedReplicas } from './watching/watched-replicas.js';

@@ -1,7 +1,7 @@
 export { type Change, type ChangedKey, type ChangeHead, ChangeRing } from './changes/change-ring.js';
 export type { Removal } from './changes/removals.js';
 export type { AppliedEntry } from './commands/apply.js';
-export { copyEventsKey, copyKey, type DirectKey, type DirectShard } from './commands/direct-shard.js';
+export { copyEventsKey, copyKey, type DirectKey, type DirectShard, ReplicaRecords } from './commands/direct-shard.js';
 export { numberIn } from './commands/increment.js';
 export { maxEntryOldBytes } from './commands/old-values.js';
 export { prepare as prepareEntry } from './commands/prepared-entry.js';

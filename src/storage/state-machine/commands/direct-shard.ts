@@ -14,7 +14,7 @@ import {
 import { KeyChange } from '../../../protocol/wire/index.js';
 import type { Engine, EngineBatch } from '../../engine/index.js';
 import { readAllSoundly } from '../records/isolated-reads.js';
-import { SystemKind, systemKey, systemRange } from '../records/keys.js';
+import { layoutKey, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
 import { pages, writeBatch } from '../records/ranges.js';
 import { revisionFieldOf } from '../records/visibility.js';
@@ -37,9 +37,6 @@ export const copyEventsKey = (shardId: ShardId, index: number): Buffer =>
   systemKey(shardId, SystemKind.CopyEvents, index);
 
 export type ReplicaDots = { readonly index: number; readonly bytes: Buffer };
-
-/** The arcs of the leaderless shards that splits have created. */
-const layoutKey = systemKey(systemShardId, SystemKind.Arc);
 
 /** The first records of a replica that a split creates. */
 export type HalfRecords = {

@@ -13,7 +13,7 @@
  * A shard is an arc of the ring, so its data is one contiguous range per bucket. These constants are on disk: changing
  * one loses data.
  */
-import { type BucketId, emptyBytes, type ShardId } from '../../../base/index.js';
+import { type BucketId, emptyBytes, type ShardId, systemShardId } from '../../../base/index.js';
 import { u32At, writeU16, writeU32, writeU48 } from './numbers.js';
 
 /** A contiguous range of the hash ring. */
@@ -231,6 +231,9 @@ export function systemKey(shardId: ShardId, kind: SystemKind, index?: number, mo
   if (index !== undefined) writeU48(bytes, index, 4);
   return bytes;
 }
+
+/** In the leaderless key space: the arcs of the shards that splits have created. */
+export const layoutKey = systemKey(systemShardId, SystemKind.Arc);
 
 /** The range of a shard's system records of one kind. */
 export const systemRange = (shardId: ShardId, kind: SystemKind): { readonly gte: Buffer; readonly lt: Buffer } => ({

@@ -30,6 +30,7 @@ import {
   indexValue,
   isDataKey,
   lastBucketId,
+  layoutKey,
   nodeRecords,
   ringOfDataKey,
   type ShardPlace,
@@ -75,6 +76,15 @@ async function recordIn(engine: Engine, damaged: readonly KeyRange[], key: Buffe
 /** The saved cluster map (`NodeMetadata.savedMap`). Undefined if it is missing or unreadable. */
 export const savedMapIn = (engine: Engine, damaged: readonly KeyRange[]): Promise<Buffer | undefined> =>
   recordIn(engine, damaged, systemKey(systemShardId, SystemKind.ClusterMap));
+
+/** The layout of a leaderless store (`ReplicaRecords`). Empty if it has split no shard; undefined if it is unreadable. */
+export async function savedLayoutIn(engine: Engine, damaged: readonly KeyRange[]): Promise<Buffer | undefined> {
+  if (damaged.some((range) => isWithin(layoutKey, range))) return undefined;
+  return readAllSoundly(engine, [layoutKey]).then(
+    ([layout]) => layout ?? emptyBytes,
+    () => undefined,
+  );
+}
 
 /**
  * Resolves to the shards that were left out, each with a description of its damage. Rejects if a write to `to` fails.

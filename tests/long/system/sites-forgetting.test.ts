@@ -4,7 +4,7 @@
  * Method: two real clusters with delays of seconds instead of minutes, and a link that is cut.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
@@ -24,7 +24,7 @@ async function forgottenBy(cluster: TestCluster, client: RingraftClient): Promis
   return all.reduce((sum, text) => sum + Number(/deletions_forgotten_total\S* (\d+)/.exec(text)?.[1] ?? Number.NaN), 0);
 }
 
-t.test('what was deleted while a site was away stays deleted', async (t) => {
+async function deleteWhileAway(t: Test, splits: boolean): Promise<void> {
   const { kvd, remove } = hastyBuild({
     'node/leaderless/nodes/hybrid-clock.ts': { maxUpdateAgeMs: 4000, maxSkewMs: 1000 },
     'node/leaderless/anti-entropy/sites.ts': { everyMs: 1000 },
@@ -46,6 +46,9 @@ t.test('what was deleted while a site was away stays deleted', async (t) => {
 
   link.cut();
   for (const key of keys) await here.delete('s', key);
+  // Each site comes back with a token from before the other's split.
+  if (splits)
+    for (const site of [paris, oslo]) for (const shard of ['1', '2']) await site.output('shard', 'split', shard);
   // Without the other site, all tombstones would be collected within this time.
   await sleep(30_000);
   t.equal(await left(), keys.length, 'the other site has not heard of it');
@@ -59,4 +62,7 @@ t.test('what was deleted while a site was away stays deleted', async (t) => {
       (await forgottenBy(paris, here)) >= nodes * keys.length && (await forgottenBy(oslo, there)) >= keys.length,
   );
   t.equal(await left(), 0);
-});
+}
+
+t.test('what was deleted while a site was away stays deleted', (t) => deleteWhileAway(t, false));
+t.test('the same holds if both sites split their shards meanwhile', (t) => deleteWhileAway(t, true));

@@ -42,7 +42,6 @@ import {
 import type { Message } from '../../../raft/index.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
-import { allShards } from '../map/local-map.js';
 
 type Item = { readonly shardId: ShardId; readonly message: Message };
 
@@ -188,7 +187,7 @@ export class RaftPeers {
     this.linkList = [...this.links.values()];
     for (const nodeId of nodes) this.add(nodeId);
     const near = new Set<NodeId>();
-    for (const { replicas, leaving } of allShards(map)) {
+    for (const { replicas, leaving } of [map.system, ...map.shards]) {
       const members = [...replicas.map(({ nodeId }) => nodeId), ...leaving];
       if (members.includes(this.options.nodeId)) for (const nodeId of members) near.add(nodeId);
     }

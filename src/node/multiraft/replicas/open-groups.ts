@@ -15,6 +15,7 @@
  */
 import {
   type Clock,
+  ForegroundPacer,
   type Logger,
   type NodeId,
   noReplica,
@@ -95,8 +96,10 @@ export async function openGroups(
     }
     if (shard.isLost === true && recovered === undefined) continue;
     if (!isPlaced && recovered === undefined) {
-      // A replica was moved away, and the node stopped before it had removed all its data.
-      if ((await store.hasStateOf(shardId)) || (await store.isInterrupted(shardId))) await store.removeShard(shardId);
+      // A replica was moved away, and the node stopped before it had removed all its data. The start waits for the
+      // removal, and there are no clients yet to pause for.
+      if ((await store.hasStateOf(shardId)) || (await store.isInterrupted(shardId)))
+        await store.removeShard(shardId, new ForegroundPacer(parts.clock, () => 0));
       continue;
     }
     const position = await store.openShard(shardId);

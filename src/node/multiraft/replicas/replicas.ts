@@ -67,6 +67,7 @@ export type ReplicasParts = {
   readonly maps: LocalMap;
   readonly directoryLevel: DirectoryLevel;
   readonly groups: RaftGroups;
+  /** See `DiskSpaceMonitor`. */
   readonly diskSpace?: { readonly state: string };
   readonly removalFollowers: readonly RemovalFollower[];
   readonly cutFollowers?: readonly CutFollower[];

@@ -52,6 +52,8 @@ type Setting = {
   readonly disk?: MemoryDisk;
   /** Whether the state of the previous incarnation is unreadable. */
   readonly isDamaged?: boolean;
+  /** Whether the previous incarnation stopped during a removal. */
+  readonly wasRemoving?: boolean;
 };
 
 class Fixture {
@@ -95,7 +97,7 @@ class Fixture {
       demand: () => 0,
       clearShard: async () => void this.doings.push('cleared'),
       hasStateOf: async () => false,
-      isInterrupted: async () => false,
+      isInterrupted: async (id: number) => this.setting.wasRemoving === true && id === shard1,
       removeShard: async (id: number, work: Pacer) => {
         this.removalWork = work;
         const recovered = (await openLog(MemoryDisk.of(this.disk.image()))).recovered.has(shardId(id));
@@ -220,6 +222,13 @@ test('an invitation is BUSY while the map places no replica here, or the shard i
   await fixture.pass(10);
   t.is(fixture.invite(), 'accepted');
   t.deepEqual(fixture.waiting, [1]);
+});
+
+test('a start finishes an interrupted removal without pauses', async (t) => {
+  const { clock, removalWork } = await Fixture.start({ map: elsewhere, wasRemoving: true });
+  clock.skip(5);
+  await clock.until((removalWork as Pacer).rest());
+  t.is(clock.nowMs(), 5);
 });
 
 test('a removal gives way to a move, unless that move brings the shard back', async (t) => {

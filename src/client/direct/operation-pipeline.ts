@@ -31,7 +31,7 @@ import { OperationState, type PendingOperation, type Refusal } from './pending-o
 import type { Presence } from './presence.js';
 import { RequestQueue } from './request-queue.js';
 import {
-  busyAttemptTimeoutMs,
+  attemptTimeoutAt,
   downMs,
   maxHops,
   maxResendSpanMs,
@@ -404,7 +404,8 @@ export class OperationPipeline {
     const wasHeard = link.lastHeardMs >= pending.sentMs;
     // A leaderless operation does not wait for a slow node, because another node can serve it.
     const answerMs = pending.isMerging ? 0 : link.answerMs;
-    if (wasHeard && ageMs < busyAttemptTimeoutMs(pending.silences, answerMs, pending.timeoutMs)) return;
+    // A node that answers other requests is busy rather than down, so it gets twice the time.
+    if (ageMs < (wasHeard ? 2 : 1) * attemptTimeoutAt(pending.silences, answerMs, pending.timeoutMs)) return;
     const { routes, onMapDoubted } = this.parts;
     if (!wasHeard) {
       // A leaderless operation may be waiting for other replicas, so its silence does not invalidate the cached leader.

@@ -32,17 +32,18 @@ export const contentionBackoff: Backoff = new Backoff(4, 200);
 /** The timeout of an attempt, by the number of earlier attempts that have timed out. */
 export const attemptTimeout: Backoff = new Backoff(400, 3200);
 
-/** An attempt on a busy node is not lost before this multiple of the node's mean response time. */
-const answerTimesWaited = 4;
-const maxBusyTimeoutMs = 6400;
+/** An attempt is not lost before this multiple of its node's mean response time. */
+const answerTimesWaited = 2;
+const maxSlowTimeoutMs = 3200;
+/** Even when it is doubled, the timeout leaves half of the operation's time for another attempt. */
+const maxTimeoutShare = 1 / 4;
 
 /**
- * The timeout of an attempt on a node that answers other requests, and so is busy rather than down. It follows the
- * node's response time, because a resent write goes through the log again and slows an overloaded node further. It
- * leaves half of the operation's `timeoutMs` for another attempt.
+ * `attemptTimeout`, extended for a slow node, because a resent write goes through the log again and slows an overloaded
+ * node further. `answerMs` is the node's mean response time, and `timeoutMs` the operation's timeout.
  */
-export const busyAttemptTimeoutMs = (silences: number, answerMs: number, timeoutMs: number): number =>
+export const attemptTimeoutAt = (silences: number, answerMs: number, timeoutMs: number): number =>
   Math.max(
-    2 * attemptTimeout.delayMs(silences),
-    Math.min(answerTimesWaited * answerMs, timeoutMs / 2, maxBusyTimeoutMs),
+    attemptTimeout.delayMs(silences),
+    Math.min(answerTimesWaited * answerMs, maxTimeoutShare * timeoutMs, maxSlowTimeoutMs),
   );

@@ -207,6 +207,15 @@ test('writes are not resent to a node that is slow but keeps responding', async 
   t.is(sequencesSent(fixture).length, 200);
 });
 
+test('a slow node may be silent for longer than a fast one', async (t) => {
+  const fixture = await oneShard({ timeoutMs: 30_000 });
+  const { clock, client } = fixture;
+  await clock.until(Promise.all(await overload(fixture)));
+  await clock.advance(2000);
+  await clock.until(client.put('default', 'last', 'v'));
+  t.is(sequencesSent(fixture).length, 201);
+});
+
 test('a write that a slow node has lost is resent in time', async (t) => {
   const fixture = await oneShard({ timeoutMs: 30_000 });
   const { clock, cluster, client } = fixture;

@@ -44,8 +44,6 @@ import type { PreparedEntry } from './prepared-entry.js';
 import { put } from './put.js';
 import { addsUncheckedValue } from './unique-guard.js';
 
-/** The whole session table is written after this many entries. */
-const sessionTableEveryEntries = 512;
 const conflict = codeNumber('CONFLICT');
 const tooLarge = codeNumber('TOO_LARGE');
 const notUnique = codeNumber('NOT_UNIQUE');
@@ -117,7 +115,7 @@ export class Applier {
       sessions.length > 0 ? this.applyOnce(shard, prepared, lookedUp) : this.applyAll(shard, prepared, lookedUp);
     shard.appliedIndex = entry.index;
     shard.appliedTerm = entry.term;
-    if (entry.index - shard.sessionTableIndex >= sessionTableEveryEntries) this.writeSessions(shard);
+    if (shard.isSessionTableDue) this.writeSessions(shard);
     if (shard.wantsDigest) {
       shard.wantsDigest = false;
       this.onDigest(shard);
@@ -230,7 +228,9 @@ export class Applier {
   private writeSessions(shard: ShardState): void {
     const { shardId } = shard;
     const pending = this.pipeline.pendingOf(shard);
-    pending.put(systemKey(shardId, SystemKind.SessionTable), encodeSessionRecord(shard.appliedIndex, shard.sessions));
-    for (const index of shard.coverOutcomes()) pending.delete(systemKey(shardId, SystemKind.Outcomes, index));
+    const table = encodeSessionRecord(shard.appliedIndex, shard.sessions);
+    pending.put(systemKey(shardId, SystemKind.SessionTable), table);
+    for (const index of shard.coverOutcomes(table.length))
+      pending.delete(systemKey(shardId, SystemKind.Outcomes, index));
   }
 }

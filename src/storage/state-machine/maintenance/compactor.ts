@@ -10,7 +10,7 @@
 import { append, type Clock, emptyBytes, systemShardId, type Timer } from '../../../base/index.js';
 import type { DeletionSample, Deletions, Engine, EngineRange } from '../../engine/index.js';
 import { readAllSoundly } from '../records/isolated-reads.js';
-import { SystemKind, systemKey } from '../records/keys.js';
+import { isSystemKey, SystemKind, systemKey } from '../records/keys.js';
 import { firstKey, pages, writeBatch } from '../records/ranges.js';
 
 const checkEveryMs = 500;
@@ -53,6 +53,12 @@ export type CompactorParts = {
 };
 
 const countIn = (samples: readonly DeletionSample[]): number => samples.reduce((sum, { count }) => sum + count, 0);
+
+/**
+ * Every write load deletes outcome records, and a compaction of their range would rewrite all of levels 0 and 1. No request
+ * iterates over them, so their tombstones are left to the compactions that the load causes anyway.
+ */
+const isOutcomeRecord = (key: Buffer): boolean => isSystemKey(key) && key[3] === SystemKind.Outcomes;
 
 /** The range from the first sample to past the last one, which may be only a key prefix. */
 const rangeOf = (samples: readonly DeletionSample[]): EngineRange => ({
@@ -154,7 +160,7 @@ export class Compactor {
    */
   private async findRanges(): Promise<void> {
     const { engine, deletions, clock } = this.parts;
-    const samples = onceDeleted(deletions.take());
+    const samples = onceDeleted(deletions.take()).filter(({ key }) => !isOutcomeRecord(key));
     this.searchedMs = clock.nowMs();
     this.unhinderedMs = this.searchedMs;
     this.workedMs = 0;

@@ -33,6 +33,11 @@ export class OutcomeRecord {
   /** The size of the previous record, which is the initial capacity of the next one. */
   private previousBytes = 0;
 
+  /** The bytes written since the last `take`. */
+  get size(): number {
+    return this.end;
+  }
+
   /**
    * Starts an entry with its session time, the sessions that it touches, and the maximum number of outcomes to follow.
    */

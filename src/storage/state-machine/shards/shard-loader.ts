@@ -55,6 +55,7 @@ export async function loadShard(
   shard.sessionTableIndex = 0;
   if (table !== undefined) {
     shard.sessionTableIndex = table.readUIntBE(0, 6);
+    shard.sessionTableBytes = table.length;
     shard.sessions.decode(table.subarray(6));
   }
   if (leases === undefined) await loadLeases(engine, shard);
@@ -62,7 +63,7 @@ export async function loadShard(
   for (const [key, record] of await readAll(engine, systemRange(shardId, SystemKind.Outcomes))) {
     const index = key.readUIntBE(4, 6);
     if (index > shard.sessionTableIndex) replayOutcomes(shard.sessions, record);
-    shard.noteOutcomeRecord(index);
+    shard.noteOutcomeRecord(index, record.length);
   }
   if (shardId !== systemShardId) await loadTransactions(engine, shard);
   return true;

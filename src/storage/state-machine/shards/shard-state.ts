@@ -40,6 +40,13 @@ import { decodePosition, encodePosition, type KeptArc } from './shard-records.js
 import { TransactionTable } from './transaction-table.js';
 
 /**
+ * The whole session table is written after this many entries, or this many bytes of outcome records. A start replays
+ * those records, and one entry of a bulk load has hundreds of outcomes.
+ */
+const sessionTableEveryEntries = 512;
+const maxOutcomeRecordBytes = 128 * 1024;
+
+/**
  * If a timestamp is behind log time by more than this, log time is reset to it: the earlier leader's clock was wrong.
  */
 const maxSkewMs = 60_000;
@@ -105,10 +112,14 @@ export class ShardState {
   sessions: SessionTable;
   /** The log index up to which the session table in the engine is current. */
   sessionTableIndex = 0;
+  /** The size of that table. */
+  sessionTableBytes = 0;
   /** The session changes of the entries since the last batch. */
   readonly outcomes = new OutcomeRecord();
   /** The log indexes of the outcome records that are in the engine or being written. */
   private outcomeRecords: number[] = [];
+  /** Their total size. */
+  private outcomeRecordBytes = 0;
   needsSnapshot = false;
   /** The arc that the log has assigned. Undefined if the shard has never been part of a split. */
   keptArc: KeptArc | undefined;
@@ -280,7 +291,7 @@ export class ShardState {
     const record = this.outcomes.take();
     if (record !== undefined) {
       batch.put(systemKey(this.shardId, SystemKind.Outcomes, record.index), record.bytes);
-      this.outcomeRecords.push(record.index);
+      this.noteOutcomeRecord(record.index, record.bytes.length);
     }
     batch.put(systemKey(this.shardId, SystemKind.Position), this.encodePosition());
     if (this.indexes?.isChanged === true) {
@@ -292,19 +303,29 @@ export class ShardState {
     this.onWriting?.(batch);
   }
 
-  /** Registers an outcome record that was found in the engine. */
-  noteOutcomeRecord(index: number): void {
+  /** Registers an outcome record that is in the engine or being written. */
+  noteOutcomeRecord(index: number, bytes: number): void {
     this.outcomeRecords.push(index);
+    this.outcomeRecordBytes += bytes;
+  }
+
+  /** Whether the whole session table should be written now. */
+  get isSessionTableDue(): boolean {
+    if (this.appliedIndex - this.sessionTableIndex >= sessionTableEveryEntries) return true;
+    // A large table is written less often, so that it costs less than the records that it replaces.
+    return this.outcomeRecordBytes + this.outcomes.size >= Math.max(maxOutcomeRecordBytes, 2 * this.sessionTableBytes);
   }
 
   /**
    * Called when the whole session table is written, which supersedes all outcome records. Discards the unwritten one,
    * and returns the indexes of the stored ones for deletion.
    */
-  coverOutcomes(): readonly number[] {
+  coverOutcomes(tableBytes: number): readonly number[] {
     const covered = this.outcomeRecords;
     this.outcomeRecords = [];
+    this.outcomeRecordBytes = 0;
     this.outcomes.clear();
+    this.sessionTableBytes = tableBytes;
     this.sessionTableIndex = this.appliedIndex;
     return covered;
   }

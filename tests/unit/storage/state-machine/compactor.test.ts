@@ -3,8 +3,10 @@
  * compaction on the engines.
  */
 import test from '#ava';
+import { shardId } from '../../../../src/base/index.js';
 import { Deletions, type Engine } from '../../../../src/storage/engine/index.js';
 import { Compactor } from '../../../../src/storage/state-machine/maintenance/compactor.js';
+import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { writeChanges } from '../../../support/engine-calls.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -215,4 +217,16 @@ test('pending compactions survive a restart', async (t) => {
   await f.wait(60_000);
   t.is(f.compacted.length, 1, 'and not again');
   await f.stop();
+});
+
+test('deleted outcome records start no compaction, unlike other records of a shard', async (t) => {
+  const compactionsAfter = async (kind: SystemKind): Promise<number> => {
+    const f = fixture();
+    await f.start();
+    await f.delete(namesOf(systemKey(shardId(1), kind).toString('latin1'), 5000));
+    await f.wait(30_000);
+    return f.compacted.length;
+  };
+  t.is(await compactionsAfter(SystemKind.Outcomes), 0);
+  t.is(await compactionsAfter(SystemKind.Removals), 1);
 });

@@ -162,3 +162,20 @@ test(`crashes anywhere around a session table keep every outcome, and every reco
     await checkKnown(t, store, 1, last);
   }
 });
+
+test('large entries leave a start few outcomes to replay, and their last writes are still known', async (t) => {
+  const store = await StoreFixture.start();
+  const perEntry = 500;
+  const entryOf = (first: number): EntrySpec => ({
+    client: 'client-1',
+    ackedBelow: first,
+    commands: Array.from({ length: perEntry }, (_, at) => ({ key: `k${at}`, value: 'v', sequence: first + at })),
+  });
+  for (let first = 1; first < 30 * perEntry; first += perEntry) {
+    const outcomes = await store.apply(entryOf(first));
+    await store.sync();
+    t.true(store.outcomeRecords.reduce((sum, { bytes }) => sum + bytes.length, 0) < 128 * 1024);
+    await store.restart();
+    t.deepEqual(await store.apply(entryOf(first)), outcomes);
+  }
+});

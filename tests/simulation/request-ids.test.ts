@@ -253,7 +253,8 @@ test(
   }),
 );
 
-test(
+// Serial, because the other scenarios of this process would run into the replaced method.
+test.serial(
   'a write that finds its bucket full after the check of a unique index is refused',
   clusterScenario({ ...options, shards: 1 }, async (t, s) => {
     await s.begin();

@@ -31,6 +31,7 @@ import { OperationState, type PendingOperation, type Refusal } from './pending-o
 import type { Presence } from './presence.js';
 import { RequestQueue } from './request-queue.js';
 import {
+  attemptTimeout,
   attemptTimeoutAt,
   downMs,
   maxHops,
@@ -401,11 +402,14 @@ export class OperationPipeline {
       return;
     }
     const ageMs = nowMs - pending.sentMs;
-    const wasHeard = link.lastHeardMs >= pending.sentMs;
     // A leaderless operation does not wait for a slow node, because another node can serve it.
     const answerMs = pending.isMerging ? 0 : link.answerMs;
+    const timeoutMs = attemptTimeoutAt(pending.silences, answerMs, pending.timeoutMs);
+    // A slow node may have frozen after its last response. It would otherwise get three of its long timeouts.
+    const hasFrozen = timeoutMs > attemptTimeout.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
+    const wasHeard = link.lastHeardMs >= pending.sentMs && !hasFrozen;
     // A node that answers other requests is busy rather than down, so it gets twice the time.
-    if (ageMs < (wasHeard ? 2 : 1) * attemptTimeoutAt(pending.silences, answerMs, pending.timeoutMs)) return;
+    if (ageMs < (wasHeard ? 2 : 1) * timeoutMs) return;
     const { routes, onMapDoubted } = this.parts;
     if (!wasHeard) {
       // A leaderless operation may be waiting for other replicas, so its silence does not invalidate the cached leader.

@@ -226,6 +226,21 @@ test('a write that a slow node has lost is resent in time', async (t) => {
   t.is(cluster.applied.length, 201);
 });
 
+test('a slow node that freezes is left after twice its response time, although it responded after the attempt', async (t) => {
+  const fixture = await oneShard({ timeoutMs: 30_000 });
+  const { clock, cluster, bus, client } = fixture;
+  const puts = await overload(fixture);
+  // The responses that are under way still arrive, for 1.5 s.
+  bus.delayMs = () => 1;
+  bus.filter = ({ subject }) => !subject.endsWith('.n1');
+  cluster.leadAll('n2' as NodeId);
+  const beganMs = clock.nowMs();
+  await clock.until(client.put('default', 'last', 'v'));
+  const tookMs = clock.nowMs() - beganMs;
+  t.true(tookMs < 1500 + 2 * 1500 + 100, `${tookMs} ms`);
+  await clock.until(Promise.all(puts));
+});
+
 test('pending operations of a dead node fail over at once', async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;

@@ -8,7 +8,7 @@
  * 1. An index comes from a term check or a heartbeat round that began after the request. The caller waits until it is
  *    applied locally.
  * 2. Every request is answered once. The result is false if there is no leader, the leader does not respond in time, or
- *    the replica does not reach the index in time.
+ *    a follower does not reach the index in time.
  * 3. A term check confirms no shard in which a transaction's lock may hide a committed write. Only the leader can have
  *    such a lock resolved.
  */
@@ -136,6 +136,8 @@ export class ReadIndexes implements TurnEnder {
     const onChecked = (index: number): void => {
       // A follower that lacks the entry would not learn soon that it is committed. A round tells it.
       if (index === 0 || !raft.commitForRead(index, currentTerm)) this.confirmByRound(group, done);
+      // A client tries the leader last, so the leader waits for its state machine however long that takes.
+      else if (raft.isLeader) this.awaitApplied(new IndexRequest(group, Number.POSITIVE_INFINITY, onApplied), index);
       else this.awaitApplied(this.openRequest(group, onApplied), index);
       if (index > raft.appliedIndex) groups.mark(group);
     };

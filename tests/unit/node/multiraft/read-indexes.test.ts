@@ -1,13 +1,13 @@
 /**
  * Goal: ReadIndex. A replica learns from the leader which index it must reach for a read, with one message per node and
  * turn, and is never wrongly allowed to serve a read. Method: two nodes over an in-memory bus, with fake groups.
- * Term checks are impossible here; tests/simulation/follower-reads.test.ts covers them.
+ * Term checks are scripted here; tests/simulation/follower-reads.test.ts covers real ones.
  */
 import test from '#ava';
 import { type NodeId, nodeId, type ShardId, shardId } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import type { Confirmation } from '../../../../src/node/multiraft/groups/pending.js';
-import { ReadIndexes } from '../../../../src/node/multiraft/operations/read-indexes.js';
+import { ReadIndexes, type ReadIndexesParts } from '../../../../src/node/multiraft/operations/read-indexes.js';
 import { groupsOf } from '../../../support/groups.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { silentLogger } from '../../../support/silent-logger.js';
@@ -36,7 +36,7 @@ function aGroup(shard: number, leaderNode: NodeId | undefined, on: NodeId): Fake
   };
 }
 
-function fixture() {
+function fixture(termChecks: ReadIndexesParts['termChecks'] = { isPossible: () => false, begin: () => false }) {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   /** The confirmation rounds requested of the leader, which the test completes. */
@@ -53,7 +53,7 @@ function fixture() {
         serveWaiting: () => {},
         hidingLocks: () => [],
       },
-      termChecks: { isPossible: () => false, begin: () => false },
+      termChecks,
     });
     indexes.start();
     return indexes;
@@ -222,4 +222,24 @@ test('malformed requests and responses do no harm', async (t) => {
   const { answers } = ask(asking, group);
   await clock.advance(5);
   t.deepEqual(answers, [false]);
+});
+
+test('after a term check a follower gives up if it applies slowly, but the leader waits, as the last resort', (t) => {
+  const { clock, nodeWith } = fixture({
+    isPossible: () => true,
+    begin: (_, done) => {
+      done(10, 0);
+      return true;
+    },
+  });
+  const groups = [there, here].map((leader, at) => {
+    const group = aGroup(at + 1, leader, here);
+    return { ...group, isReadable: true, raft: { ...group.raft, appliedIndex: 9, commitForRead: () => true } };
+  });
+  const indexes = nodeWith(here, groups);
+  const asked = groups.map((group) => ask(indexes, group).answers);
+  indexes.flush();
+  indexes.check(clock.nowMs() + 2000);
+  for (const { waiting } of groups) for (const { index, confirmations } of waiting) confirmations[0]?.(index);
+  t.deepEqual(asked, [[false], [true]]);
 });

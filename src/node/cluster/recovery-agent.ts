@@ -82,8 +82,11 @@ export class RecoveryAgent {
   async answer(request: RecoveryRequest): Promise<RecoveryAnswer> {
     const { host, incarnation, nodeId } = this.parts;
     if (this.isRestarting || this.entering !== undefined) throw new RingraftError('BUSY', `${nodeId} is restarting`);
-    if (this.attempts.length === 0 && host.isReplacingState)
+    if (this.attempts.length === 0 && host.isReplacingState) {
+      // Removals give way to moves, and the moves of a cluster that needs a recovery may never end.
+      host.hurryRemovals();
       throw new RingraftError('BUSY', `${nodeId} is installing, splitting or removing a replica`);
+    }
     switch (request.step) {
       case 'map':
         return { newestMap: await this.newestMap(), incarnation };

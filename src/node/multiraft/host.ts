@@ -151,6 +151,11 @@ export class Host {
     return this.components.replicas.isChangingState || [...this.groups].some(({ installing }) => installing);
   }
 
+  /** See `Replicas.hurryRemovals`. */
+  hurryRemovals(): void {
+    this.components.replicas.hurryRemovals();
+  }
+
   /** Adopts a newer cluster map, and ignores an older one. Throws CONFIG if the map belongs to another cluster. */
   adoptMap(map: ClusterMap): boolean {
     return !this.groups.hasEnded && this.components.replicas.adopt(map) && this.tookOver(map);

@@ -92,6 +92,8 @@ export class Replicas {
   /** The shards that were placed here but had no replica at the last check. */
   private missing: ReadonlySet<ShardId> = new Set();
   private isConfirmed = false;
+  /** Set by `hurryRemovals`, until no removal is left. */
+  private isHurried = false;
   removed = 0;
 
   constructor(
@@ -164,6 +166,11 @@ export class Replicas {
   /** Whether a replica's state is being split, cleared, or detached from its log. */
   get isChangingState(): boolean {
     return this.halves.isBusy || this.repair.isCreating || this.removing.size > 0;
+  }
+
+  /** Tells the running removals that a forced recovery waits for them. */
+  hurryRemovals(): void {
+    this.isHurried = this.removing.size > 0;
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -248,8 +255,9 @@ export class Replicas {
    */
   private get isRemovalAwaited(): boolean {
     const { diskSpace, groups, store, maps } = this.parts;
-    if (groups.hasEnded || (diskSpace !== undefined && diskSpace.state !== 'roomy')) return true;
-    for (const [shardId] of store.damage.known()) if (groups.get(shardId) !== undefined) return true;
+    if (this.isHurried || groups.hasEnded || (diskSpace !== undefined && diskSpace.state !== 'roomy')) return true;
+    if (store.damage.index !== undefined || [...store.damage.known()].length > 0) return true;
+    for (const group of groups) if (group.damage !== undefined) return true;
     const isBlocked = (id: ShardId): boolean => this.removing.has(id) || this.halves.isExpected(id);
     const isMissing = (shard: MapShard): boolean =>
       groups.get(shard.id) === undefined && isPlacedOn(shard, this.options.nodeId);
@@ -261,6 +269,7 @@ export class Replicas {
     await this.removals.run((work) => this.parts.store.removeShard(shard.id, work));
     this.removed++;
     this.removing.delete(shard.id);
+    if (this.removing.size === 0) this.isHurried = false;
   }
 
   /** From here on, no output of the replica reaches the log, the state or the network. The caller commits the log. */

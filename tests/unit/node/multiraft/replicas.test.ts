@@ -27,6 +27,7 @@ import {
   type MapShard,
 } from '../../../../src/protocol/wire/index.js';
 import type { FirstStart, StateMachine } from '../../../../src/storage/state-machine/index.js';
+import { DamagedShards } from '../../../../src/storage/state-machine/shards/damaged-shards.js';
 import { groupsOf } from '../../../support/groups.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { aClusterMap, aMapShard, usualTimings } from '../../../support/maps.js';
@@ -68,6 +69,7 @@ class Fixture {
   release: () => void = () => {};
   holdsRemovals = false;
   removalWork: Pacer | undefined;
+  readonly damage = new DamagedShards();
   replicas = undefined as unknown as Replicas;
   readonly groups = groupsOf([], this.clock, (error) => this.fatal.push(error));
   maps: LocalMap;
@@ -93,7 +95,7 @@ class Fixture {
       }),
       createShard: () => {},
       places: { isOpen: () => isDamaged },
-      damage: { reasonOf: () => undefined, known: () => [] },
+      damage: this.damage,
       demand: () => 0,
       clearShard: async () => void this.doings.push('cleared'),
       hasStateOf: async () => false,
@@ -250,6 +252,37 @@ test('a removal gives way to a move, unless that move brings the shard back', as
   t.is(await pauseMsWith(mapWith(aMapShard(arc, [n4, n2], { leaving: [n3] }), 4)), 19);
   t.is(await pauseMsWith(mapWith(aMapShard(arc, [n1, n4, n2], { leaving: [n3] }), 5)), 0);
 });
+
+const waitsForRemoval: Record<string, (fixture: Fixture) => unknown> = {
+  'a forced recovery': ({ replicas }) => replicas.hurryRemovals(),
+  'the renewal of a damaged ordered index': ({ damage }) => damage.noteIndex('a bad block'),
+  'the renewal of an engine in which the leaving replica is damaged': ({ damage }) =>
+    damage.note(shard1, 'a bad block'),
+  'the replacement of a replica that has diverged': ({ groups }) =>
+    groups.add({ shardId: shardId(2), damage: 'outvoted' } as Group),
+};
+
+for (const [what, beginWaiting] of Object.entries(waitsForRemoval)) {
+  test(`a removal stops giving way to moves when ${what} waits for it`, async (t) => {
+    const fixture = await Fixture.start();
+    const { clock, replicas } = fixture;
+    fixture.holdsRemovals = true;
+    replicas.confirm(mapWith(aMapShard(arc, [n4, n2], { leaving: [n3] }), 4));
+    await fixture.pass(10);
+    const work = fixture.removalWork as Pacer;
+    const pauseMs = async (): Promise<number> => {
+      await clock.until(work.rest());
+      clock.skip(1);
+      const beganMs = clock.nowMs();
+      await clock.until(work.rest());
+      return clock.nowMs() - beganMs;
+    };
+    await pauseMs();
+    t.is(await pauseMs(), 19);
+    beginWaiting(fixture);
+    t.is(await pauseMs(), 0);
+  });
+}
 
 test('an invitation that names the replica there as a member changes nothing; one that does not replaces it', async (t) => {
   const fixture = await Fixture.start();

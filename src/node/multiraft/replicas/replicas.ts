@@ -63,6 +63,8 @@ export type ReplicasParts = {
   readonly logger: Logger;
   readonly wal: Wal;
   readonly store: StateMachine;
+  /** The store of the leaderless buckets. */
+  readonly objects?: Pick<StateMachine, 'demand'>;
   readonly notebook: Pick<NodeMetadata, 'firstStart' | 'noteFirstStart'>;
   readonly maps: LocalMap;
   readonly directoryLevel: DirectoryLevel;
@@ -112,7 +114,7 @@ export class Replicas {
     });
     this.removals = new RemovalPacing({
       clock: parts.clock,
-      demand: () => parts.store.demand(),
+      demand: () => parts.store.demand() + (parts.objects?.demand() ?? 0),
       isMoving: () => parts.maps.current.shards.some(isMoving),
       isAwaited: () => this.isRemovalAwaited,
     });

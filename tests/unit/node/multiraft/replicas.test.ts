@@ -70,6 +70,7 @@ class Fixture {
   holdsRemovals = false;
   removalWork: Pacer | undefined;
   readonly damage = new DamagedShards();
+  leaderlessDemand = 0;
   replicas = undefined as unknown as Replicas;
   readonly groups = groupsOf([], this.clock, (error) => this.fatal.push(error));
   maps: LocalMap;
@@ -127,6 +128,7 @@ class Fixture {
       logger: silentLogger,
       wal,
       store: this.store(),
+      objects: { demand: () => this.leaderlessDemand },
       notebook: { firstStart: async () => reached, noteFirstStart: async () => {} },
     };
     const removalFollowers = [{ onRemoved: (group: Group): void => void this.abandoned.push(group) }];
@@ -251,6 +253,22 @@ test('a removal gives way to a move, unless that move brings the shard back', as
   t.is(await pauseMsWith(elsewhere), 0);
   t.is(await pauseMsWith(mapWith(aMapShard(arc, [n4, n2], { leaving: [n3] }), 4)), 19);
   t.is(await pauseMsWith(mapWith(aMapShard(arc, [n1, n4, n2], { leaving: [n3] }), 5)), 0);
+});
+
+test('a removal gives way to the clients of leaderless buckets', async (t) => {
+  const fixture = await Fixture.start();
+  const { clock, replicas } = fixture;
+  fixture.holdsRemovals = true;
+  replicas.confirm(elsewhere);
+  await fixture.pass(10);
+  const work = fixture.removalWork as Pacer;
+  await clock.until(work.rest());
+  await clock.until(work.rest());
+  fixture.leaderlessDemand = 100;
+  clock.skip(1);
+  const beganMs = clock.nowMs();
+  await clock.until(work.rest());
+  t.is(clock.nowMs() - beganMs, 19);
 });
 
 const waitsForRemoval: Record<string, (fixture: Fixture) => unknown> = {

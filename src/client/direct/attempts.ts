@@ -9,8 +9,12 @@
 import { assert } from '../../base/index.js';
 import type { NodeLink } from './node-link.js';
 import { NumberedTable } from './numbered-table.js';
-import { OperationState, type PendingOperation } from './pending-operation.js';
+import { type LostAttempt, OperationState, type PendingOperation } from './pending-operation.js';
 import { attemptTimeout } from './retry-policy.js';
+
+/** A separate function, so that its callers allocate no closure in the common case of a single attempt. */
+const lostAttemptOf = (lost: readonly LostAttempt[], requestId: number): LostAttempt | undefined =>
+  lost.find((attempt) => attempt.requestId === requestId);
 
 export class Attempts {
   /** The operations by the request ids of their attempts. */
@@ -34,8 +38,8 @@ export class Attempts {
 
   /** Records the response time of an attempt with its node. Lost attempts count too, since they are the slowest. */
   noteAnswer(pending: PendingOperation, requestId: number, nowMs: number): void {
-    const { link, sentMs } = pending.lost?.find((attempt) => attempt.requestId === requestId) ?? pending;
-    link?.noteAnswer(nowMs - sentMs);
+    const attempt = (pending.lost && lostAttemptOf(pending.lost, requestId)) ?? pending;
+    attempt.link?.noteAnswer(attempt, nowMs);
   }
 
   /** Removes one attempt. Returns true if it was the operation's current attempt. */
@@ -46,10 +50,10 @@ export class Attempts {
       pending.state = OperationState.BackingOff;
       return true;
     }
-    const lost = pending.lost?.find((attempt) => attempt.requestId === requestId);
+    const lost = pending.lost && lostAttemptOf(pending.lost, requestId);
     assert(lost !== undefined, 'an attempt is the current one or a lost one');
     lost.link.outstanding--;
-    const others = pending.lost?.filter((attempt) => attempt !== lost) ?? [];
+    const others = pending.lost?.toSpliced(pending.lost.indexOf(lost), 1) ?? [];
     pending.lost = others.length > 0 ? others : undefined;
     return false;
   }

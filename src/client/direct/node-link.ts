@@ -71,8 +71,9 @@ export class NodeLink<Queued = unknown> {
     this.downUntilMs = Number.NEGATIVE_INFINITY;
   }
 
-  noteAnswer(tookMs: number): void {
-    this.answerMs += (tookMs - this.answerMs) * answerWeight;
+  /** Takes the attempt and not its duration, which would be boxed for the call. */
+  noteAnswer(attempt: { readonly sentMs: number }, nowMs: number): void {
+    this.answerMs += (nowMs - attempt.sentMs - this.answerMs) * answerWeight;
   }
 
   /**

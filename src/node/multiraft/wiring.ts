@@ -212,7 +212,7 @@ export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: Ho
       membershipFollowers: [peers],
       // Reads produce responses, so they precede the outbox. Raft messages leave before client responses, because
       // the node waits for the replies to them.
-      turnEnders: [writes, reads, followerReads, readIndexes, termChecks, peers, outbox, times, changes],
+      turnEnders: [writes, reads, followerReads, termChecks, peers, outbox, times, changes],
     },
   });
   // Local faults are detected before those of peers, and both before replicas and leaders are moved.

@@ -22,7 +22,6 @@ import {
   encodeReadIndexRequest,
   readIndexSubject,
 } from '../../../protocol/wire/index.js';
-import type { TurnEnder } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
@@ -69,7 +68,7 @@ class IndexRequest {
 
 type ByShard = Map<ShardId, IndexRequest[]>;
 
-export class ReadIndexes implements TurnEnder {
+export class ReadIndexes {
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
   /** This turn's requests that begin with a term check. */
@@ -103,20 +102,23 @@ export class ReadIndexes implements TurnEnder {
 
   /** Calls back once a read of the whole shard that arrived before this call may be served locally. */
   confirm(group: Group, done: OnConfirmed): void {
-    const { groups, termChecks } = this.parts;
+    const { clock, groups, termChecks } = this.parts;
     if (groups.isParting || !termChecks.isPossible(group)) {
       this.confirmByRound(group, done);
       return;
     }
+    if (this.checking.size === 0) clock.defer(this.onGathered);
     const waiting = this.checking.get(group);
     if (waiting === undefined) this.checking.set(group, [done]);
     else waiting.push(done);
-    groups.schedule();
   }
 
-  flush(): void {
+  private readonly onGathered = (): void => this.parts.groups.guard(() => this.beginTermChecks());
+
+  private beginTermChecks(): void {
     const { checking } = this;
-    if (checking.size === 0) return;
+    // The checks are sent at the end of that turn.
+    this.parts.groups.schedule();
     this.checking = new Map();
     for (const [group, waiting] of checking) {
       this.confirmByTermCheck(group, (confirmed) => {

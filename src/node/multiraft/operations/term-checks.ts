@@ -110,7 +110,7 @@ export class TermChecks implements TurnEnder {
     return this.peerOf(group, group.raft.readPartner) !== undefined;
   }
 
-  /** Must be called during a turn. Returns false, and never calls `done`, if the group cannot be checked now. */
+  /** A turn must be running or scheduled. Returns false, and never calls `done`, if the group cannot be checked now. */
   begin(group: Group, done: OnChecked): boolean {
     const { shardId: shard, replicaId: from, raft } = group;
     const to = raft.readPartner;

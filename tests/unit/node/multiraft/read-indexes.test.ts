@@ -224,7 +224,7 @@ test('malformed requests and responses do no harm', async (t) => {
   t.deepEqual(answers, [false]);
 });
 
-test('after a term check a follower gives up if it applies slowly, but the leader waits, as the last resort', (t) => {
+test('after a term check a follower gives up if it applies slowly, but the leader waits, as the last resort', async (t) => {
   const { clock, nodeWith } = fixture({
     isPossible: () => true,
     begin: (_, done) => {
@@ -238,7 +238,7 @@ test('after a term check a follower gives up if it applies slowly, but the leade
   });
   const indexes = nodeWith(here, groups);
   const asked = groups.map((group) => ask(indexes, group).answers);
-  indexes.flush();
+  await clock.turn();
   indexes.check(clock.nowMs() + 2000);
   for (const { waiting } of groups) for (const { index, confirmations } of waiting) confirmations[0]?.(index);
   t.deepEqual(asked, [[false], [true]]);

@@ -318,7 +318,8 @@ export class StoredReplica {
    * must `hold` the replica.
    */
   receiveStretch(updateBatch: UpdateBatch, own: readonly ObjectKey[]): Promise<void> {
-    assert(this.tasks.isHeld, 'nobody writes to a stretch that is being replaced');
+    // A replica that has left this node cannot be held, and ignores the stretch.
+    assert(this.tasks.isHeld || this.isGone, 'nobody writes to a stretch that is being replaced');
     return this.tasks.alone([...updateBatch.items.map(({ key }) => key), ...own], () => {
       const differing = this.copy.receiveStretch(updateBatch.seen, updateBatch.items, own);
       this.append(entryKinds.stretch, encodeStretch(updateBatch, own));

@@ -87,16 +87,17 @@ export class BucketScans {
     const found = await buckets.find(bucket);
     if (lacksSnapshot(found)) throw noSnapshotOf(found);
     if (isEmpty) return;
+    let hasBegun = false;
+    const show = (pair: ScanPair): ScanItem => {
+      hasBegun = true;
+      return toScanItem(pair);
+    };
     const read = (from: MapBucket, given = options): AsyncGenerator<ScanItem> =>
       given.snapshot === true && given[inSnapshot] === undefined
         ? this.inNewSnapshot(from, given, (taken) => read(from, taken))
-        : this.read(from, bounds, limit, given, toScanItem);
-    let hasBegun = false;
+        : this.read(from, bounds, limit, given, show);
     try {
-      for await (const item of read(found)) {
-        hasBegun = true;
-        yield item;
-      }
+      yield* read(found);
     } catch (error) {
       const next = hasBegun || !isGone(error) ? undefined : await buckets.after(found);
       if (next === undefined) throw error;

@@ -3,9 +3,8 @@
  * improves it, so that the gain is kept. A figure is not raised to make a feature fit.
  * `node dist/tests/counts/print-rows.js` prints the current costs as rows for these tables.
  *
- * Everything but the heap is the same in every run. A workload's heap is the minimum of ten runs in one process. Over
- * twelve processes that varies by 1 to 2 %, and the budget is at most 1 % above their maximum (for a message: four
- * processes, and 0.5 %).
+ * Every figure is the same in every process. A workload's heap is the minimum of ten runs. It depends on what V8 has
+ * optimized by then, so it is recorded 1 % higher (for a message: 0.5 %).
  */
 import type { ChildResult, Figures } from './run-child.js';
 import { directWorkloads, newestLevelWorkloads, plainWorkloads, type Workload } from './workload.js';
@@ -38,7 +37,7 @@ const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 
   'buffers made': [0.2749, 1.07, 109.9, 7.578, 7.094],
   'bytes of buffers made': [1004, 559.7, 28_600, 1613, 703],
   'bytes to and from strings': [3.06, 0.1875, 26.25, 60.06, 16.19],
-  'bytes of heap': [7006, 3418, 214_500, 38_760, 22_210],
+  'bytes of heap': [6765, 3290, 204_000, 36_660, 21_700],
 };
 
 /** The direct client's costs of a single put and get at the newest feature level. */
@@ -67,7 +66,7 @@ const newestLevel: Readonly<Record<string, Row<[putAlone: 0, getAlone: 0]>>> = {
   'buffers made': [9.391, 5.102],
   'bytes of buffers made': [1825, 614.9],
   'bytes to and from strings': [61, 8.188],
-  'bytes of heap': [37_880, 13_460],
+  'bytes of heap': [35_670, 13_040],
 };
 
 /** The costs per plain request, which the nodes receive in turn: put and get with 256 in flight, and with one. */
@@ -96,7 +95,7 @@ const plain: Readonly<Record<string, Row<[put: 0, get: 0, putAlone: 0, getAlone:
   'buffers made': [1.373, 2.047, 7.914, 4.109],
   'bytes of buffers made': [1138, 270.9, 1562, 304],
   'bytes to and from strings': [19.81, 12, 69.56, 12.19],
-  'bytes of heap': [9420, 5191, 38_490, 12_920],
+  'bytes of heap': [8943, 5009, 36_500, 12_750],
 };
 
 /** By message: the bytes copied per byte of the message, and the bytes allocated per item in it. */

@@ -15,7 +15,7 @@ const warmUps = { copies: 1, heap: 2 };
 /** Outstanding responses, and the engine's batch of earlier writes, finish in this time before counting begins. */
 const settleMs = 300;
 const codecRuns = 100;
-/** Compilation allocates too, but only in some runs. The minimum of many runs excludes it. */
+/** Some runs include periodic work, or code that was deoptimized. The minimum of many runs excludes that. */
 const heapRuns = 10;
 
 const mode = process.argv[2] as Mode;

@@ -3,7 +3,7 @@ import { excessOf } from './budget.js';
 import { countAll } from './run-child.js';
 import { directWorkloads, newestLevelWorkloads, plainWorkloads } from './workload.js';
 
-/** The heap varies a little between processes, so its budget lies above one measurement. */
+/** The heap depends a little on the build of V8, so its budget lies above one measurement. */
 const heapAllowance = 1.01;
 
 const found = await countAll();

@@ -19,6 +19,8 @@ const heapArguments = [
   // Node 24 and newer count the young generation towards the limit at which a full collection begins.
   '--no-incremental-marking',
   '--initial-old-space-size=2048',
+  // Only the young generation is measured, so no object may begin in the old one.
+  '--no-allocation-site-pretenuring',
   // The order of compilation, and so the allocation, must not depend on threads and seeds.
   '--single-threaded',
   '--hash-seed=1',

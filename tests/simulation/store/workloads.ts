@@ -157,7 +157,8 @@ export class Workloads {
     const { nowMs } = run.world;
     await atRest.until(() => {
       const behind = this.watches.find(
-        ({ caughtUpMs, program, bucket }) => caughtUpMs < nowMs && program.site.eras.of(bucket),
+        ({ caughtUpMs, isRefused, program, bucket }) =>
+          caughtUpMs < nowMs && !isRefused && program.site.eras.of(bucket),
       );
       return behind && `the watcher of ${behind.program.name} in ${behind.bucket} has not caught up`;
     }, maxBehindMs);

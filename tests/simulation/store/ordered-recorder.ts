@@ -162,9 +162,13 @@ export class OrderedRecorder {
       last.mark === Mark.Hidden ||
       hasExpired(last, writtenAtMs) ||
       (kind !== KeyChange.Put && mark !== Mark.Plain);
-    const explains = ({ history = 1 }): boolean =>
+    const histories = settings.map(({ history = 1 }) => history);
+    // A mirror keeps its own number of versions if that is higher. It may have adopted it from a source that is gone.
+    const own = isMirrored ? this.bucketOf(of).settings.map(({ history = 1 }) => history) : [];
+    const higher = own.filter((history) => history > Math.min(...histories));
+    const explains = (history: number): boolean =>
       revisionsOf(after.slice(1)) === revisionsOf(startsOver ? [] : held.slice(0, history - 1));
-    if (!settings.some(explains))
+    if (![...histories, ...higher].some(explains))
       this.fail('versions', change, `has versions ${revisionsOf(after)} after ${revisionsOf(held)}`);
   }
 

@@ -5,7 +5,8 @@
 import { crc32 } from 'node:zlib';
 import { mapKey, type NodeId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
 import { checkHistory, type OperationRecord } from '../../src/harness/checker/index.js';
-import { allShards, isPlacedOn } from '../../src/node/multiraft/index.js';
+import { isPlacedOn } from '../../src/node/multiraft/index.js';
+import { allShards } from '../../src/protocol/wire/index.js';
 import type { EnginePair } from '../../src/storage/engine/index.js';
 import { indexEntryOf } from '../../src/storage/state-machine/records/index-entries.js';
 import {

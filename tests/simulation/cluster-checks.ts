@@ -19,8 +19,9 @@ import { applyChange, checkMap } from '../../src/node/cluster/map-changes.js';
 import { foundingRecords, historyOfRecords, mapOfRecords } from '../../src/node/cluster/map-records.js';
 import { isMoving, movesInFlight } from '../../src/node/cluster/planning.js';
 import { isLeaderlessGroup } from '../../src/node/leaderless/index.js';
-import { allShards, type Host } from '../../src/node/multiraft/index.js';
+import type { Host } from '../../src/node/multiraft/index.js';
 import {
+  allShards,
   type ClusterMap,
   CommandKind,
   decodeCommandBatch,

@@ -1,8 +1,7 @@
 /** Injects the faults of a self-managed cluster: admin commands, restarts, upgrades and the loss of machines. */
 
 import { isMoving, receivers, replicaNodesOf } from '../../src/node/cluster/planning.js';
-import { allShards } from '../../src/node/multiraft/index.js';
-import type { ManagerRequest } from '../../src/protocol/wire/index.js';
+import { allShards, type ManagerRequest } from '../../src/protocol/wire/index.js';
 import { isWhole } from './agreement.js';
 import { losingKinds } from './cluster-faults.js';
 import type { Fault } from './faults.js';

@@ -7,14 +7,14 @@ import type { ExecutionContext } from 'ava';
 import type { ShardId } from '../../src/base/index.js';
 import type { OperationRecord } from '../../src/harness/checker/index.js';
 import { isMoving } from '../../src/node/cluster/planning.js';
-import { allShards } from '../../src/node/multiraft/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
-import type {
-  ClusterMap,
-  ClusterSettings,
-  ManagerAnswer,
-  ManagerRequest,
-  MapChange,
+import {
+  allShards,
+  type ClusterMap,
+  type ClusterSettings,
+  type ManagerAnswer,
+  type ManagerRequest,
+  type MapChange,
 } from '../../src/protocol/wire/index.js';
 import { assertLinearizable, engineDelayMs } from './agreement.js';
 import { Violation } from './checks.js';

@@ -4,9 +4,9 @@
  * `checks.ts`.
  */
 import type { NodeId, ShardId } from '../../src/base/index.js';
-import { allShards, type Host } from '../../src/node/multiraft/index.js';
+import type { Host } from '../../src/node/multiraft/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
-import type { ClusterMap } from '../../src/protocol/wire/index.js';
+import { allShards, type ClusterMap } from '../../src/protocol/wire/index.js';
 import { type StateMachine, splitOrderOf } from '../../src/storage/state-machine/index.js';
 import type { SimCluster } from './sim-cluster.js';
 

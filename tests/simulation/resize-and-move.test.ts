@@ -4,8 +4,7 @@
  */
 import test from '#ava';
 import { isMoving, replicaNodesOf } from '../../src/node/cluster/planning.js';
-import { allShards } from '../../src/node/multiraft/index.js';
-import type { MapShard } from '../../src/protocol/wire/index.js';
+import { allShards, type MapShard } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
 test(

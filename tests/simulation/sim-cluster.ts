@@ -20,8 +20,9 @@ import {
   receivers,
   replicaNodesOf,
 } from '../../src/node/cluster/planning.js';
-import { allShards, isPlacedOn } from '../../src/node/multiraft/index.js';
+import { isPlacedOn } from '../../src/node/multiraft/index.js';
 import {
+  allShards,
   type ClusterMap,
   type ClusterSettings,
   levelOf,

@@ -2,8 +2,7 @@
 import t from 'tap';
 import { fetchMap } from '../../src/client/admin/index.js';
 import { replicaNodesOf } from '../../src/node/cluster/planning.js';
-import { allShards } from '../../src/node/multiraft/index.js';
-import { isMoving } from '../../src/protocol/wire/index.js';
+import { allShards, isMoving } from '../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { missingKeys } from '../support/missing-keys.js';
 import { readyCluster } from '../support/ready-cluster.js';

@@ -14,6 +14,7 @@ import {
 } from '../../base/index.js';
 import { regionsOf } from '../../protocol/ring/index.js';
 import {
+  allShards,
   type ClusterMap,
   type ClusterSettings,
   levelOf,
@@ -24,7 +25,6 @@ import {
   type ShardReport,
   splittingShards,
 } from '../../protocol/wire/index.js';
-import { allShards } from '../multiraft/index.js';
 import type { ChangeDraft } from './map-keeper.js';
 import { holdsNothing, isMoving, receivers, redirected, replicaNodesOf } from './planning.js';
 import { checkReplication, replicaCounts } from './replication-factor.js';

@@ -20,6 +20,7 @@ import {
 } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
+  allShards,
   type ClusterMap,
   type MapNode,
   type MapShard,
@@ -27,7 +28,6 @@ import {
   type ShardReport,
   splittingShards,
 } from '../../protocol/wire/index.js';
-import { allShards } from '../multiraft/index.js';
 import { lacksIdentities } from './identities.js';
 import { followsLoad, leadersToSpreadBesideLoad } from './leader-choice.js';
 import { LeadersByLoad } from './leaders-by-load.js';

@@ -1,6 +1,7 @@
 /** Applies changes to the cluster map and checks its invariants. Pure. */
 import { assert, systemShardId } from '../../base/index.js';
 import {
+  allShards,
   type ClusterMap,
   type MapBucket,
   type MapChange,
@@ -64,7 +65,7 @@ export function checkMap(map: ClusterMap): void {
   assert(nodes.size === map.nodes.length, 'a node is in the map twice');
   checkBuckets(map);
   checkHalves(map);
-  for (const { id, replicas, leaving } of [map.system, ...map.shards]) {
+  for (const { id, replicas, leaving } of allShards(map)) {
     const homes = replicas.map(({ nodeId }) => nodeId);
     assert(homes.length > 0, () => `shard ${id} has no replica`);
     assert(

@@ -4,6 +4,7 @@
  */
 import { RingraftError, systemShardId } from '../../base/index.js';
 import {
+  allShards,
   type ClusterMap,
   type MapChange,
   type MapNode,
@@ -44,7 +45,7 @@ export function foundingRecords(
   perEntry: number,
   behind: readonly string[] = [],
 ): readonly SystemRecord[][] {
-  const founded = [...map.nodes.map(nodeRecord), ...[map.system, ...map.shards].map(shardRecord)];
+  const founded = [...map.nodes.map(nodeRecord), ...allShards(map).map(shardRecord)];
   const keys = new Set(founded.map(({ key }) => key));
   const stray = behind.filter((key) => !keys.has(key)).map((key): SystemRecord => ({ key, value: undefined }));
   const all = [...stray, ...founded];

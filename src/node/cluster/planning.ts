@@ -6,8 +6,14 @@
  */
 import { type NodeId, type ShardId, systemShardId } from '../../base/index.js';
 import { isBeyondZones, type PlacedShard, planPlacement, Spread, spreadLeaders } from '../../protocol/ring/index.js';
-import { type ClusterMap, isMoving, type MapNode, type MapShard, movesOfShard } from '../../protocol/wire/index.js';
-import { allShards } from '../multiraft/index.js';
+import {
+  allShards,
+  type ClusterMap,
+  isMoving,
+  type MapNode,
+  type MapShard,
+  movesOfShard,
+} from '../../protocol/wire/index.js';
 
 export { isMoving };
 

@@ -1,6 +1,7 @@
 /** Builds the cluster status view that the manager shows to operators. */
 import { type Clock, type NodeId, supports } from '../../base/index.js';
 import {
+  allShards,
   type ClusterMap,
   type ClusterView,
   levelOf,
@@ -8,7 +9,6 @@ import {
   type MoveView,
   type NodeView,
 } from '../../protocol/wire/index.js';
-import { allShards } from '../multiraft/index.js';
 import type { Manager } from './manager.js';
 import type { NodeWatch } from './node-watch.js';
 import { isMoving, isStranded, receivers, replicaNodesOf } from './planning.js';

@@ -18,7 +18,7 @@ import {
   RingraftError,
   type ShardId,
 } from '../../base/index.js';
-import type { ClusterMap } from '../../protocol/wire/index.js';
+import { allShards, type ClusterMap } from '../../protocol/wire/index.js';
 import {
   type Engine,
   isDiskFullError,
@@ -30,7 +30,7 @@ import {
 import { copyReadable, leaderlessPart, rangesOfPart, savedMapIn } from '../../storage/state-machine/index.js';
 import { decodeSavedMap } from '../cluster/index.js';
 import { salvageReplicas } from '../leaderless/index.js';
-import { allShards, LocalMap, type LogFacts } from '../multiraft/index.js';
+import { LocalMap, type LogFacts } from '../multiraft/index.js';
 import type { StateDirectory } from './state-directory.js';
 
 /**

@@ -6,7 +6,7 @@ export type { MemoryAdmission } from './groups/memory-admission.js';
 export type { HostLimits, HostOptions } from './groups/options.js';
 export * from './host.js';
 export type { HostParts } from './host-parts.js';
-export { allShards, arcOf, isPlacedOn, LocalMap } from './map/local-map.js';
+export { arcOf, isPlacedOn, LocalMap } from './map/local-map.js';
 export type { Work } from './operations/work-meter.js';
 export type { DirectoryLevel } from './replicas/directory-level.js';
 export { hasUsableState } from './replicas/forced-replicas.js';

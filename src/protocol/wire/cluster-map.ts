@@ -151,6 +151,9 @@ export type ClusterMap = {
   readonly settings: ClusterSettings;
 };
 
+/** Every shard, the system shard first. */
+export const allShards = (map: ClusterMap): readonly MapShard[] => [map.system, ...map.shards];
+
 /** The active feature level. */
 export const levelOf = ({ level = firstFeatureLevel }: Pick<ClusterMap, 'level'>): number => level;
 

@@ -5,7 +5,13 @@
 import { highest, type NodeId } from '../../base/index.js';
 import { counted, formatAge, formatCount, listed, percent, shortList } from '../../base/text/index.js';
 import { ringSize } from '../../protocol/ring/index.js';
-import type { ClusterMap, MapBucket, MapShard, NodeStatus } from '../../protocol/wire/index.js';
+import {
+  allShards,
+  type ClusterMap,
+  type MapBucket,
+  type MapShard,
+  type NodeStatus,
+} from '../../protocol/wire/index.js';
 import {
   type Availability,
   holdsOrdered,
@@ -172,7 +178,7 @@ function replacementSentences(seen: Seen): readonly string[] {
     const lacks = system.state === 'noLeader' ? 'leader' : 'majority';
     return [`The system shard has no ${lacks}, so no replica can move and no bucket or setting can change.`];
   }
-  const all = [map.system, ...map.shards];
+  const all = allShards(map);
   const isPlaced = (id: NodeId): boolean => all.some(({ replicas }) => replicas.some(({ nodeId }) => nodeId === id));
   const holding = away
     .map(({ id }) => id)

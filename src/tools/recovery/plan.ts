@@ -11,6 +11,7 @@
  */
 import { type BucketId, type NodeId, noReplica, type ShardId, systemShardId } from '../../base/index.js';
 import {
+  allShards,
   type ClusterMap,
   type MapShard,
   type PreparedKey,
@@ -79,8 +80,7 @@ export class Planner {
     const { survey } = this;
     const { map } = survey;
     // Parents are planned first: a split-off half has a greater id than its parent shard.
-    for (const shard of [map.system, ...map.shards].sort((a, b) => a.id - b.id))
-      this.plans.set(shard.id, this.planOf(shard));
+    for (const shard of allShards(map).toSorted((a, b) => a.id - b.id)) this.plans.set(shard.id, this.planOf(shard));
     const shards = [...this.plans.values()];
     const sources = new Set(shards.flatMap((plan) => ('source' in plan ? [plan.source] : [])));
     const lost = named.filter((node) => map.nodes.some(({ id }) => id === node));

@@ -4,7 +4,7 @@
 import type { NodeId } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
 import { groupsOf, hostOf, regionsOf } from '../../protocol/ring/index.js';
-import type { ClusterMap, MapNode } from '../../protocol/wire/index.js';
+import { allShards, type ClusterMap, type MapNode } from '../../protocol/wire/index.js';
 
 const shownNames = 5;
 /** The minimum number of regions with which a majority survives the loss of any one. */
@@ -17,9 +17,9 @@ function listed(names: readonly string[]): string {
 }
 
 /** Returns the nodes of each shard, including the system shard. */
-function homesOf({ nodes, system, shards }: ClusterMap): readonly (readonly MapNode[])[] {
-  const byId = new Map<NodeId, MapNode>(nodes.map((node) => [node.id, node]));
-  return [system, ...shards].map(({ replicas }) => replicas.flatMap(({ nodeId }) => byId.get(nodeId) ?? []));
+function homesOf(map: ClusterMap): readonly (readonly MapNode[])[] {
+  const byId = new Map<NodeId, MapNode>(map.nodes.map((node) => [node.id, node]));
+  return allShards(map).map(({ replicas }) => replicas.flatMap(({ nodeId }) => byId.get(nodeId) ?? []));
 }
 
 const isHalfOf = (some: readonly MapNode[], all: readonly MapNode[]): boolean => 2 * some.length >= all.length;

@@ -7,6 +7,7 @@ import type { Bus } from '../../protocol/transport/index.js';
 import {
   type AdminRequest,
   adminSubject,
+  allShards,
   type ClusterMap,
   isKeptUnique,
   joiningParts,
@@ -22,7 +23,7 @@ const requestTimeoutMs = 1000;
 function shardIn(map: ClusterMap, choice: ShardChoice | undefined): ClusterMap['shards'][number] {
   if (choice === undefined) return map.shards[0] as ClusterMap['shards'][number];
   if ('shard' in choice) {
-    const shard = [map.system, ...map.shards].find(({ id }) => id === choice.shard);
+    const shard = allShards(map).find(({ id }) => id === choice.shard);
     if (shard !== undefined) return shard;
     const ids = map.shards.map(({ id }) => id).join(', ');
     throw new RingraftError('BAD_REQUEST', `the test cluster has no shard ${choice.shard}; it has ${ids}`);
@@ -88,7 +89,7 @@ export class Inspector {
     return (
       maps.every(({ epoch }) => epoch >= map.epoch) &&
       statuses.every(hasIndexes) &&
-      [map.system, ...map.shards].every(({ id }) => agreedLeader(statuses, id) !== undefined)
+      allShards(map).every(({ id }) => agreedLeader(statuses, id) !== undefined)
     );
   }
 

@@ -6,7 +6,7 @@
 import test from '#ava';
 import type { ReadOptions } from '../../../src/client/direct/index.js';
 import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
-import { allShards } from '../../../src/node/multiraft/index.js';
+import { allShards } from '../../../src/protocol/wire/index.js';
 import { spreadWarnings } from '../../../src/tools/ring-view/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import { scenarioBucket } from '../../simulation/scenario-client.js';

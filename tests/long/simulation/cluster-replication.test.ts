@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
-import { allShards } from '../../../src/node/multiraft/index.js';
+import { allShards } from '../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 
 async function resize(s: ClusterScenario, replication: number): Promise<void> {

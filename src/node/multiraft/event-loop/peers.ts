@@ -23,6 +23,7 @@ import {
 } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import {
+  allShards,
   type ClusterMap,
   type DiskReport,
   type DiskSpeed,
@@ -187,7 +188,7 @@ export class RaftPeers {
     this.linkList = [...this.links.values()];
     for (const nodeId of nodes) this.add(nodeId);
     const near = new Set<NodeId>();
-    for (const { replicas, leaving } of [map.system, ...map.shards]) {
+    for (const { replicas, leaving } of allShards(map)) {
       const members = [...replicas.map(({ nodeId }) => nodeId), ...leaving];
       if (members.includes(this.options.nodeId)) for (const nodeId of members) near.add(nodeId);
     }

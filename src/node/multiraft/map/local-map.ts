@@ -17,6 +17,7 @@ import {
 } from '../../../base/index.js';
 import { arcAt, ringSize } from '../../../protocol/ring/index.js';
 import {
+  allShards,
   type ClusterMap,
   foundingShards,
   gatesBucket,
@@ -28,9 +29,6 @@ import {
   shardsAtCount,
 } from '../../../protocol/wire/index.js';
 import type { Arc } from '../../../storage/state-machine/index.js';
-
-/** Every shard, the system shard first. */
-export const allShards = (map: ClusterMap): readonly MapShard[] => [map.system, ...map.shards];
 
 export class LocalMap {
   private map: ClusterMap;

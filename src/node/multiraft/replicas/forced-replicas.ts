@@ -24,6 +24,7 @@ import {
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
+  allShards,
   type ClusterMap,
   CommandKind,
   encodeCommandBatch,
@@ -43,7 +44,7 @@ import {
 } from '../../../raft/index.js';
 import { type Arc, type ShardPosition, type StateMachine, splitOrderOf } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
-import { allShards, arcOf, isPlacedOn, type LocalMap } from '../map/local-map.js';
+import { arcOf, isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { uniqueRuleCommands } from '../map/unique-commands.js';
 
 export type ReplicaLog = {

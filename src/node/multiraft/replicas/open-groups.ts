@@ -24,7 +24,7 @@ import {
   replicaId,
   type ShardId,
 } from '../../../base/index.js';
-import type { ClusterMap, MapShard } from '../../../protocol/wire/index.js';
+import { allShards, type ClusterMap, type MapShard } from '../../../protocol/wire/index.js';
 import { type Configuration, type HardState, Raft } from '../../../raft/index.js';
 import {
   isUnreadable,
@@ -36,7 +36,7 @@ import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 import { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import { SpanOpener } from '../groups/span-opener.js';
-import { allShards, type LocalMap } from '../map/local-map.js';
+import type { LocalMap } from '../map/local-map.js';
 import type { Claims } from './claims.js';
 import { afterRecovery, logOfChosenState, type ReplicaLog, withEmptyReplicas } from './forced-replicas.js';
 

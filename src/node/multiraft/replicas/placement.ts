@@ -3,9 +3,8 @@
  * take, and at the next tick when a move has advanced.
  */
 import type { Clock, Logger, NodeId, ShardId } from '../../../base/index.js';
-import { type ClusterMap, isMoving, type ShardReport } from '../../../protocol/wire/index.js';
+import { allShards, type ClusterMap, isMoving, type ShardReport } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { allShards } from '../map/local-map.js';
 import { balanceLeaders } from './balance.js';
 import type { Replicas } from './replicas.js';
 

@@ -27,6 +27,7 @@ import type { Bus } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
   adminSubject,
+  allShards,
   type ClusterMap,
   isMoving,
   type MapShard,
@@ -37,7 +38,7 @@ import type { Wal } from '../../../storage/wal/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import { allShards, isPlacedOn, type LocalMap } from '../map/local-map.js';
+import { isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { Claims } from './claims.js';
 import type { DirectoryLevel } from './directory-level.js';
 import { checkDispensable, reportOf, stepTowards } from './membership.js';

@@ -3,7 +3,7 @@
  * names are left to the shell. yargs completes commands, options and their choices.
  */
 
-import type { ClusterMapAnswer } from '../../../protocol/wire/index.js';
+import { allShards, type ClusterMapAnswer } from '../../../protocol/wire/index.js';
 import type { Io } from '../../terminal/index.js';
 import type { Command, Group } from './command.js';
 import { type CommandWord, follow } from './command-words.js';
@@ -43,7 +43,7 @@ export function scriptFor(script: string): string {
 
 const names = {
   nodes: ({ map }: ClusterMapAnswer): readonly string[] => map.nodes.map(({ id }) => id),
-  shards: ({ map }: ClusterMapAnswer): readonly string[] => [map.system, ...map.shards].map(({ id }) => String(id)),
+  shards: ({ map }: ClusterMapAnswer): readonly string[] => allShards(map).map(({ id }) => String(id)),
   buckets: ({ map }: ClusterMapAnswer): readonly string[] =>
     map.buckets.filter(({ isRemoved }) => !isRemoved).map(({ name }) => name),
 } as const;

@@ -8,9 +8,9 @@ import {
   shardId,
   systemShardId,
 } from '../../../../src/base/index.js';
-import { allShards, isPlacedOn, LocalMap } from '../../../../src/node/multiraft/map/local-map.js';
+import { isPlacedOn, LocalMap } from '../../../../src/node/multiraft/map/local-map.js';
 import { equalArcs, ringSize } from '../../../../src/protocol/ring/index.js';
-import type { ClusterMap } from '../../../../src/protocol/wire/index.js';
+import { allShards, type ClusterMap } from '../../../../src/protocol/wire/index.js';
 import { aBucket, aClusterMap, aMapShard } from '../../../support/maps.js';
 
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId];

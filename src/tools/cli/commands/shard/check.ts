@@ -2,6 +2,7 @@
 import { RingraftError, type ShardId } from '../../../../base/index.js';
 import { listed, parseDuration, parseId } from '../../../../base/text/index.js';
 import {
+  allShards,
   type ClusterMap,
   type MapShard,
   type ShardComparison,
@@ -16,7 +17,7 @@ import { differenceText } from '../../parts/replica-differences.js';
 
 /** Returns the named shards, or all shards if none is named. */
 function shardsAsked(map: ClusterMap, asked: readonly number[]): readonly MapShard[] {
-  const shards = [map.system, ...map.shards];
+  const shards = allShards(map);
   const unknown = asked.find((id) => !shards.some((shard) => shard.id === id));
   if (unknown !== undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${unknown}`);
   return asked.length === 0 ? shards : shards.filter(({ id }) => asked.includes(id));

@@ -1,7 +1,7 @@
 /** kvctl shard info: shows the Raft state of every replica of one shard, side by side. */
 import { type ReplicaId, RingraftError } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
-import type { ShardDetail, ShardStatus } from '../../../../protocol/wire/index.js';
+import { allShards, type ShardDetail, type ShardStatus } from '../../../../protocol/wire/index.js';
 import { judgeShard, leaderAmong, memberOf, replicaOf, type SeenReplica, survey } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';
@@ -116,7 +116,7 @@ export const info: Command = {
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const { map } = await client.map(timeoutMs);
-    const shard = [map.system, ...map.shards].find((each) => each.id === id);
+    const shard = allShards(map).find((each) => each.id === id);
     if (shard === undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${id}`);
     const ids = map.nodes.map((node) => node.id);
     const placed = new Set(shard.replicas.map(({ nodeId }) => nodeId));

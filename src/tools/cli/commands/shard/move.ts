@@ -3,6 +3,7 @@ import { RingraftError } from '../../../../base/index.js';
 import { parseId, parseNodeId } from '../../../../base/text/index.js';
 import { fetchMap, fetchView, order, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
+import { allShards } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, text } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -26,7 +27,7 @@ function moveOf(args: Arguments, shard: number): Move {
  */
 async function isInPlace(client: RingraftClient, { shard, from, to }: Move, timeoutMs: number): Promise<boolean> {
   const map = await fetchMap(client, timeoutMs);
-  const entry = [map.system, ...map.shards].find(({ id }) => id === shard);
+  const entry = allShards(map).find(({ id }) => id === shard);
   const placed: readonly string[] = entry?.replicas.map(({ nodeId }) => nodeId) ?? [];
   if (!placed.includes(to)) {
     throw new RingraftError(

@@ -2,7 +2,7 @@
 import { RingraftError } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
 import { fetchMap, order, waitUntil } from '../../../../client/admin/index.js';
-import { type MapShard, middleOf } from '../../../../protocol/wire/index.js';
+import { allShards, type MapShard, middleOf } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, optionalText, text } from '../../frame/command.js';
 import { arcRange, parsePosition } from '../../parts/arcs.js';
@@ -27,7 +27,7 @@ export const split: Command = {
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const map = await fetchMap(client, timeoutMs);
-    const whole = [map.system, ...map.shards].find(({ id }) => id === shard);
+    const whole = allShards(map).find(({ id }) => id === shard);
     if (whole === undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${shard}`);
     const at = given ?? middleOf(whole);
     const epoch = await order(client, { op: 'split', shard, at }, timeoutMs);

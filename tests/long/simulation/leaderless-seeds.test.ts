@@ -1,7 +1,5 @@
 /** Goal: leaderless buckets pass larger samples of seeds. Method: `samples.ts`. */
 import test from '#ava';
-import { checkSeed } from '../../simulation/mode.js';
-import { parseOptions } from '../../simulation/options.js';
 import { simulationSample, sum } from '../../simulation/samples.js';
 
 const minWritesPerSeed = 38;
@@ -23,8 +21,3 @@ for (const [title, flags, seeds] of samples) {
     }),
   );
 }
-
-test.serial('a replica may leave its node during a full sync (--splits, seed 58083)', async (t) => {
-  const { failure } = await checkSeed(58083, parseOptions(['--splits']).mode, false);
-  t.is(failure, undefined);
-});

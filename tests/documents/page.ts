@@ -1,7 +1,9 @@
 /** One page: its examples in order, in a directory and on a cluster of its own. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { newestFeatureLevel } from '../../src/base/index.js';
 import { freePort } from '../support/nats-server.js';
+import { until } from '../support/until.js';
 import type { Command, Example, NamedFile, Program } from './blocks.js';
 import { isSameLine, isSameText, linesOf } from './printed.js';
 import { Shell } from './shell.js';
@@ -54,6 +56,7 @@ export class PageRun {
       if (!commands.some(({ text }) => startsCluster.test(text))) {
         const texts = [...commands, ...examples.filter((each) => each.kind !== 'session')].map(({ text }) => text);
         await this.must(`kvctl up${texts.some((text) => needsReplicas.test(text)) ? '' : ' --nodes 1'}`);
+        await this.untilSettled();
       }
       for (const example of examples) {
         if (example.kind === 'file') this.write(example);
@@ -79,6 +82,16 @@ export class PageRun {
   private async must(command: string): Promise<void> {
     const printed = await this.shell.run(`${command}; echo "exit code $?"`, limitMs);
     if (!printed.trimEnd().endsWith('exit code 0')) throw new Error(`${command}: ${printed}`);
+  }
+
+  /** `kvctl up` returns once every shard has a leader. The feature level, which pages show and need, rises after that. */
+  private async untilSettled(): Promise<void> {
+    const settled = new RegExp(`: healthy$.*^level +${newestFeatureLevel}$`, 'ms');
+    await until('the new cluster is healthy and at its feature level', async () => {
+      const printed = await this.shell.run('kvctl cluster status', limitMs);
+      if (!settled.test(printed)) throw new Error(printed);
+      return true;
+    });
   }
 
   private write(file: NamedFile): void {

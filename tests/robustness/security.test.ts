@@ -64,6 +64,7 @@ t.test('an administrator uses kvctl with its configuration, and without: the loc
   t.equal((await as('admin', 'get', 'k')).stdout.toString(), 'v');
   t.equal((await as('admin', '-b', 'carts', 'put', 'web.1', 'mine')).code, 0);
   t.equal((await as('admin', '-b', 'carts', 'put', 'office.1', 'secret')).code, 0);
+  await until('the new cluster is healthy', async () => (await as('admin', 'cluster', 'status')).code === 0);
   for (const command of [
     ['shard', 'ls'],
     ['cluster', 'status'],

@@ -10,7 +10,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 import { untilLevel } from './feature-level.js';
 import { recordAnswers } from './recorded-answers.js';
 import { presentBuild, releasedBuild, releases } from './releases.js';
-import { replaceNode } from './replacement.js';
+import { replaceNode, untilLeadersReturned } from './replacement.js';
 import { foundingBuckets } from './stored-data.js';
 
 t.setTimeout(hangGuardMs);
@@ -22,9 +22,11 @@ for (const release of releases) {
     t.teardown(() => cluster.stop());
     const client = await cluster.client();
     await untilLevel(cluster, client, released.level);
+    await untilLeadersReturned(cluster, client);
     const before = await recordAnswers(cluster, released);
     for (const id of cluster.nodeIds) await replaceNode(cluster, id, present);
     await untilLevel(cluster, client, present.level);
+    await untilLeadersReturned(cluster, client);
     const after = await recordAnswers(cluster, released);
     t.comment(`${before.size} responses compared`);
     t.strictSame(before.missingIn(after), []);

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/direct/index.js';
-import type { NodeStatus } from '../../src/protocol/wire/index.js';
+import { allShards, type NodeStatus } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
@@ -46,6 +46,18 @@ export async function replaceNode(cluster: TestCluster, id: string, build: Build
 }
 
 const replicaOn = ({ shards }: NodeStatus, shardId: number) => shards.find((shard) => shard.shardId === shardId);
+
+/** Waits until every shard is led by its preferred node. A healthy cluster may still be transferring leaderships. */
+export const untilLeadersReturned = (cluster: TestCluster, client: RingraftClient): Promise<void> =>
+  until('every shard is led by its preferred node', cluster, async () => {
+    const { map } = await client.map();
+    const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
+    const away = allShards(map).filter(
+      ({ id, replicas }) =>
+        !statuses.some((status) => status.nodeId === replicas[0]?.nodeId && replicaOn(status, id)?.role === 'leader'),
+    );
+    return away.length === 0 ? undefined : `not shards ${away.map(({ id }) => id).join(', ')}`;
+  });
 
 /**
  * Returns a shard that `leader` leads, after a transfer if necessary. It picks one that prefers this node, because

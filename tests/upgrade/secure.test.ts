@@ -17,6 +17,7 @@ import { readState } from '../../src/tools/local-cluster/state.js';
 import { runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { freePort } from '../support/nats-server.js';
+import { until } from '../support/until.js';
 import { Requester } from './doors.js';
 import { presentBuild, type Release, releasedBuild, releases } from './releases.js';
 
@@ -31,9 +32,10 @@ async function upgradeSecured(t: Test, release: Release): Promise<void> {
   const root = mkdtempSync(join(tmpdir(), 'ringraft upgrade '));
   t.teardown(() => rmSync(root, { recursive: true, force: true }));
   const [keys, stateDirectory] = [join(root, 'keys'), join(root, 'state')];
+  const attempt = (kvctl: string, ...args: string[]) =>
+    runProgram(kvctl, ['--state-dir', stateDirectory, '-t', '60s', ...args], { cwd: root, env: { NO_COLOR: '1' } });
   const run = async (kvctl: string, ...args: string[]): Promise<string> => {
-    const all = ['--state-dir', stateDirectory, '-t', '60s', ...args];
-    const { code, stdout, stderr } = await runProgram(kvctl, all, { cwd: root, env: { NO_COLOR: '1' } });
+    const { code, stdout, stderr } = await attempt(kvctl, ...args);
     t.equal(
       code,
       0,
@@ -95,7 +97,14 @@ async function upgradeSecured(t: Test, release: Release): Promise<void> {
     'and each is there',
   );
   t.equal(await run(released.kvctl, 'get', 'greeting'), 'hello');
-  await run(released.kvctl, 'cluster', 'status');
+  // The restart waits only a limited time for the leaders to return, and a released kvctl reports a transfer as a problem.
+  await t.resolves(
+    until('the released kvctl finds the cluster healthy', async () => {
+      const { code, stdout, stderr } = await attempt(released.kvctl, 'cluster', 'status');
+      if (code !== 0) throw new Error(`exit code ${code}\n${stdout}${stderr}`);
+      return true;
+    }),
+  );
   await t.rejects(connection.request('kv.get.default.greeting', '', { timeout: 20_000 }), {
     code: 'PERMISSIONS_VIOLATION',
   });

@@ -54,6 +54,7 @@ export class LeaderlessWatchers {
   private readonly random: Random;
   private readonly watchers: readonly Watcher[];
   private isStopped = false;
+  private isJudging = false;
   answers = 0;
 
   constructor(private readonly parts: LeaderlessWatchersParts) {
@@ -102,8 +103,8 @@ export class LeaderlessWatchers {
       life.run(() => {
         watches.answer(question).then(
           (answer) => {
-            // Some responses get lost.
-            if (isOver || this.between(0, 19) === 0) return;
+            // Some responses get lost, but not once the watchers have a limited time to catch up.
+            if (isOver || (this.between(0, 19) === 0 && !this.isJudging)) return;
             this.answers++;
             trace(id, 'told a watcher', {
               bucket: watcher.bucket.name,
@@ -126,6 +127,7 @@ export class LeaderlessWatchers {
   /** Call after the replicas have converged. */
   async judge(): Promise<void> {
     const { world, serving } = this.parts;
+    this.isJudging = true;
     const there = new Map<MapBucket, string>();
     const look = async (): Promise<void> => {
       for (const { bucket } of this.watchers) there.set(bucket, await heldOf(serving.there[0] as Serving, bucket));

@@ -13,7 +13,8 @@
  * 4. Full collections take at most a fifth of the time, or half of it close to the limit.
  * 5. The engine's indexes and filters, which grow with the data, count against the limit. Beyond their own share they
  *    take memory from the value cache, and then from writes. Deletes, and replicas that move away, make them smaller.
- *    The same holds for the write buffers that long reads keep alive after they were flushed.
+ *    The same holds for the write buffers that long reads keep alive after they were flushed. The indexes of replaced files
+ *    that they keep take memory from the cache only, or a comparison of replicas would stop writes for minutes.
  */
 import type { Clock, Logger } from '../../base/index.js';
 import { formatBytes } from '../../base/text/index.js';
@@ -132,7 +133,9 @@ export class MemoryGuard implements MemoryAdmission {
     const { cacheBytes, tableIndexBytes, writeBufferBytes } = this.bound;
     this.engineExcessBytes =
       Math.max(0, use.tableIndexBytes - tableIndexBytes) + Math.max(0, use.writeBufferBytes - writeBufferBytes);
-    const steps = Math.ceil(this.engineExcessBytes / Math.max(1, cacheBytes * cacheStep));
+    const unusedShareBytes = Math.max(0, tableIndexBytes - use.tableIndexBytes);
+    const retainedBytes = Math.max(0, use.retainedIndexBytes - unusedShareBytes);
+    const steps = Math.ceil((this.engineExcessBytes + retainedBytes) / Math.max(1, cacheBytes * cacheStep));
     const cachePart = Math.max(minCachePart, 1 - steps * cacheStep);
     if (cachePart === this.cachePart) return;
     this.cachePart = cachePart;

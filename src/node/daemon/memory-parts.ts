@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { getHeapStatistics } from 'node:v8';
 import type { MemoryParts, NodeStatus } from '../../protocol/wire/index.js';
-import type { Engine } from '../../storage/engine/index.js';
+import type { Engine, EngineMemoryUse } from '../../storage/engine/index.js';
 
 export type ProcessMemory = {
   readonly residentBytes: number;
@@ -45,6 +45,12 @@ function thisProcess(): ProcessMemory {
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0);
 
+function engineParts(use: EngineMemoryUse | undefined): Partial<MemoryParts> {
+  if (use === undefined) return {};
+  const { retainedIndexBytes, ...parts } = use;
+  return { ...parts, tableIndexBytes: parts.tableIndexBytes + retainedIndexBytes };
+}
+
 /** The parts add up to the resident size, or to more while some of what is allocated has not been touched. */
 export function memoryStatus({ engine, stores, host }: MemoryHolders, own = thisProcess()): NodeStatus['memory'] {
   const valueCacheBytes = sum(stores.map((store) => store.statistics.cachedBytes + store.cacheOverheadBytes));
@@ -55,7 +61,7 @@ export function memoryStatus({ engine, stores, host }: MemoryHolders, own = this
     valueCacheBytes,
     logEntryBytes,
     bufferBytes: Math.max(0, own.externalBytes - valueCacheBytes - logEntryBytes),
-    ...engine.memoryUse?.(),
+    ...engineParts(engine.memoryUse?.()),
   };
   const parts: MemoryParts = { ...known, otherBytes: Math.max(0, own.residentBytes - sum(Object.values(known))) };
   return { residentBytes: own.residentBytes, heapBytes: own.usedHeapBytes, parts };

@@ -123,8 +123,10 @@ export type EngineMemoryUse = {
   /** All memtables, including those that are being flushed or that an iterator still reads. */
   readonly writeBufferBytes: number;
   readonly blockCacheBytes: number;
-  /** The indexes and filters of the open table files. They grow with the data, outside the block cache. */
+  /** The indexes and filters of the current table files. They grow with the data, outside the block cache. */
   readonly tableIndexBytes: number;
+  /** An estimate of the same for the files that a compaction has replaced, and that an iterator still reads. */
+  readonly retainedIndexBytes: number;
 };
 
 export type Engine = {

@@ -283,10 +283,15 @@ class RocksEngine implements Engine {
   readonly memoryUse = (): EngineMemoryUse | undefined => {
     if (this.level === undefined) return undefined;
     const bytesOf = (property: string): number => Number(this.db.getProperty(`rocksdb.${property}`));
+    // RocksDB reports the indexes of the current files only, but the file sizes of all versions that are in use.
+    const tableIndexBytes = bytesOf('estimate-table-readers-mem');
+    const liveBytes = bytesOf('live-sst-files-size');
+    const retainedBytes = Math.max(0, bytesOf('total-sst-files-size') - liveBytes);
     return {
       writeBufferBytes: bytesOf('size-all-mem-tables'),
       blockCacheBytes: bytesOf('block-cache-usage'),
-      tableIndexBytes: bytesOf('estimate-table-readers-mem'),
+      tableIndexBytes,
+      retainedIndexBytes: liveBytes === 0 ? 0 : Math.round((tableIndexBytes * retainedBytes) / liveBytes),
     };
   };
 

@@ -106,7 +106,7 @@ test('entries do not pile up behind a slow log or a slow engine', (t) => {
 
 function withIndexes() {
   const { clock, guard, set } = fixture();
-  const use = { writeBufferBytes: 0, blockCacheBytes: 0, tableIndexBytes: 0 };
+  const use = { writeBufferBytes: 0, blockCacheBytes: 0, tableIndexBytes: 0, retainedIndexBytes: 0 };
   const store = { pendingWriteBytes: 0, cacheOverheadBytes: 0 };
   guard.backlog = { wal: { writingSinceMs: undefined }, store, engine: { memoryUse: () => use } };
   const setIndexes = (mebibytes: number): Promise<void> => {
@@ -139,4 +139,15 @@ test('the value cache gives way to write buffers that reads keep alive', async (
   use.writeBufferBytes = 28 * mebibyte;
   await setIndexes(0);
   t.is(guard.cachePart, 0.5);
+});
+
+test('the value cache gives way to the indexes of replaced files, and writes go on', async (t) => {
+  const { guard, set, setIndexes, use } = withIndexes();
+  use.retainedIndexBytes = 20 * mebibyte;
+  await setIndexes(4);
+  t.is(guard.cachePart, 0.5);
+  use.retainedIndexBytes = 60 * mebibyte;
+  await setIndexes(4);
+  await set({ resident: 210 });
+  t.is(guard.refusalOf(10, 0), undefined);
 });

@@ -113,3 +113,25 @@ test.serial('batch memory of a closed database is not reused for another databas
     t.is(made - before, 3);
   }),
 );
+
+test.serial('the indexes of replaced files count for as long as an iterator reads them', (t) =>
+  withEngine(async (engine) => {
+    const range = { gte: Buffer.from('k'), lt: Buffer.from('l') };
+    const rewrite = async (): Promise<void> => {
+      const batch = engine.batch();
+      for (let at = 0; at < 20_000; at++) batch.put(Buffer.from(`k${at}`), Buffer.from(`${at}`));
+      await write(batch);
+      await engine.compactRange(range.gte, range.lt);
+    };
+    await rewrite();
+    t.is(engine.memoryUse?.()?.retainedIndexBytes, 0);
+    const iterator = engine.iterate(range);
+    await new Promise((resolve) => iterator.next(1, resolve));
+    await rewrite();
+    const { tableIndexBytes = 0, retainedIndexBytes = 0 } = engine.memoryUse?.() ?? {};
+    t.true(retainedIndexBytes > tableIndexBytes / 2, `${retainedIndexBytes} beside ${tableIndexBytes}`);
+    t.true(retainedIndexBytes < 2 * tableIndexBytes);
+    await new Promise<void>((resolve) => iterator.close(resolve));
+    t.is(engine.memoryUse?.()?.retainedIndexBytes, 0);
+  }),
+);

@@ -5,8 +5,8 @@ import { type Command, flag, text } from '../../frame/command.js';
 import { nameArgument, settingOptions, settingsGiven, typedSettings } from '../../parts/bucket-settings.js';
 
 const singleServerWords =
-  'kvctl: there is one nats-server: whoever cannot reach it can neither read nor write. ' +
-  'With one beside each node, any that reaches a live node will do\n';
+  'kvctl: there is one nats-server: a client that cannot reach it can neither read nor write. ' +
+  'With one beside each node, a client needs to reach only one live node\n';
 
 export const create: Command = {
   command: 'create <name>',

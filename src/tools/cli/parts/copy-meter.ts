@@ -6,6 +6,7 @@
  */
 import { isRingraftError, systemShardId } from '../../../base/index.js';
 import { formatAge, formatBytes } from '../../../base/text/index.js';
+import { movesLeft } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import type { ClusterView, NodeStatus } from '../../../protocol/wire/index.js';
 import type { Context } from '../frame/context.js';
@@ -44,6 +45,7 @@ export class CopyMeter {
   private snapshots = 0;
   private sampledMs = Number.NEGATIVE_INFINITY;
   private shownMs = Number.NEGATIVE_INFINITY;
+  private sampledMoves = 0;
 
   /** Everything that `newNode` has received counts, also from before the first sample. */
   constructor(
@@ -59,8 +61,13 @@ export class CopyMeter {
   /** Call on every poll, with `isLast` on the final one. */
   async look(view: ClusterView, isLast = false): Promise<void> {
     const nowMs = this.context.clock.nowMs();
-    if (!isLast && nowMs - this.sampledMs < Math.max(sampleEveryMs, sampleMsPerNode * view.nodes.length)) return;
+    // The line that reports a finished move must not repeat old figures.
+    const hasMoved = movesLeft(view) < this.sampledMoves && this.context.args.output !== 'json';
+    const everyMs = Math.max(hasMoved ? 0 : sampleEveryMs, sampleMsPerNode * view.nodes.length);
+    if (!isLast && nowMs - this.sampledMs < everyMs) return;
     this.sampledMs = nowMs;
+    this.sampledMoves = movesLeft(view);
+    if (hasMoved) this.shownMs = Number.NEGATIVE_INFINITY;
     const statuses = await this.statuses(view);
     for (const status of statuses) this.count(status);
     const sample = { atMs: this.context.clock.nowMs(), bytes: this.bytes };

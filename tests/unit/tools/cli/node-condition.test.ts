@@ -112,12 +112,20 @@ test('drain --wait shows the bytes copied, their rate and the time left', async 
   t.true(lines.length < 16, 'a log gets a line every few seconds');
 });
 
+test('the line for a replica that has moved has current figures', async (t) => {
+  const { lines } = await measuredDrain(false);
+  for (const moved of [1, 2, 3]) {
+    const figures = `${moved} of 4 replicas  ${moved}00.0 MB copied, 10.0 MB/s, about ${4 - moved}0.0 s left`;
+    t.is(lines.find((line) => line.includes(`${moved} of 4`))?.slice(-figures.length), figures);
+  }
+});
+
 test('with nodes of an older release, the time left is shown once a replica has moved', async (t) => {
   const { lines } = await measuredDrain(true);
   t.is(lines[1], 'draining n2    0 %  0 of 4 replicas  10.0 MB copied, 10.0 MB/s');
   t.regex(
     lines.find((line) => line.includes('left')) ?? '',
-    /1 of 4 replicas {2}110.0 MB copied, 10.0 MB\/s, about 33/,
+    /1 of 4 replicas {2}100.0 MB copied, 10.0 MB\/s, about 30/,
   );
 });
 

@@ -19,6 +19,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
 import type { RunResult } from '../support/kvctl.js';
 import { findNatsBinary, freePort } from '../support/nats-server.js';
+import { publishVerdict, subscribeVerdict } from '../support/permission-verdicts.js';
 import { SecureCluster } from '../support/secure-cluster.js';
 import { until } from '../support/until.js';
 
@@ -38,26 +39,6 @@ const ask = (user: NatsConnection, subject: string, body = ''): Promise<Msg> =>
   user.request(subject, body, { timeout });
 const textOf = ({ data }: Msg): string => Buffer.from(data).toString();
 const refused = { code: 'PERMISSIONS_VIOLATION' };
-
-/** The server's verdict on a message or a subscription, read in connection order. */
-async function verdict(user: NatsConnection, act: () => void): Promise<string> {
-  const statuses = user.status()[Symbol.asyncIterator]();
-  let said = 'permitted';
-  const listening = statuses.next().then(({ value }) => {
-    said = `${value?.data} ${value?.permissionContext?.operation} ${value?.permissionContext?.subject}`;
-  });
-  act();
-  await user.flush();
-  await new Promise((resolve) => setImmediate(resolve));
-  void listening;
-  return said;
-}
-
-const publishVerdict = (user: NatsConnection, subject: string): Promise<string> =>
-  verdict(user, () => user.publish(subject, 'x'));
-
-const subscribeVerdict = (user: NatsConnection, subject: string, queue = ''): Promise<string> =>
-  verdict(user, () => void user.subscribe(subject, { callback: () => {}, ...(queue === '' ? {} : { queue }) }));
 
 t.test('an administrator uses kvctl with its configuration, and without: the local cluster knows it', async (t) => {
   t.equal((await as('admin', 'put', 'k', 'v')).code, 0);

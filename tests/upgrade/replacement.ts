@@ -71,26 +71,42 @@ async function shardLedBy(client: RingraftClient, leader: string): Promise<numbe
   return shard.id;
 }
 
-/** Makes `to` rebuild its replica of a shard that `from` leads, so that a snapshot goes from one to the other. */
-export async function copyReplica(
-  cluster: TestCluster,
-  client: RingraftClient,
-  { from, to }: { readonly from: string; readonly to: string },
-): Promise<void> {
+type Copy = { readonly from: string; readonly to: string };
+
+const maxCopyAttempts = 4;
+
+/**
+ * Makes `to` rebuild its replica of a shard that `from` leads, so that a snapshot goes from one to the other. A node whose
+ * disk is slow for a moment gives up its leaderships, and another node then sends the snapshot. So this may take several attempts.
+ */
+export async function copyReplica(cluster: TestCluster, client: RingraftClient, copy: Copy): Promise<void> {
+  for (let attempt = 0; attempt < maxCopyAttempts; attempt++) {
+    if (await tryCopy(cluster, client, copy)) return;
+    await untilLeadersReturned(cluster, client);
+  }
+  throw new Error(`${copy.from} lost its leadership during each of ${maxCopyAttempts} copies to ${copy.to}`);
+}
+
+/** Returns false if the snapshot came from a later leader. */
+async function tryCopy(cluster: TestCluster, client: RingraftClient, { from, to }: Copy): Promise<boolean> {
   const shardId = await shardLedBy(client, from);
-  const [sender, receiver] = await Promise.all([client.nodeStatus(from), client.nodeStatus(to)]);
-  const old = replicaOn(receiver, shardId)?.replicaId;
+  const statuses = () => Promise.all([client.nodeStatus(from), client.nodeStatus(to)]);
+  const [senderBefore, receiverBefore] = await statuses();
+  const [led, old] = [replicaOn(senderBefore, shardId), replicaOn(receiverBefore, shardId)];
+  let isSent = false;
   await client.rebuildReplica(shardId, to, stepTimeoutMs);
   await until(`${to} has a new replica of shard ${shardId} from ${from}`, cluster, async () => {
-    const replica = replicaOn(await client.nodeStatus(to), shardId);
-    if (replica === undefined || replica.replicaId === old || replica.role !== 'follower') {
-      return JSON.stringify(replica);
+    const [sender, receiver] = await statuses();
+    const replica = replicaOn(receiver, shardId);
+    if (replica === undefined || replica.replicaId === old?.replicaId || replica.role !== 'follower') {
+      return JSON.stringify(replica) ?? 'no replica';
     }
-    const { counters } = await client.nodeStatus(from);
-    return (counters.snapshotsSent ?? 0) > (sender.counters.snapshotsSent ?? 0)
-      ? undefined
-      : `${from} sent no snapshot`;
+    isSent = (sender.counters.snapshotsSent ?? 0) > (senderBefore.counters.snapshotsSent ?? 0);
+    const isInstalled = (receiver.counters.snapshotsInstalled ?? 0) > (receiverBefore.counters.snapshotsInstalled ?? 0);
+    const hasOtherLeader = led?.role !== 'leader' || replica.term !== led.term;
+    return isSent || (isInstalled && hasOtherLeader) ? undefined : `${from} sent no snapshot`;
   });
+  return isSent;
 }
 
 /** Transfers the leadership of a shard to the other node and back. */

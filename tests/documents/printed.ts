@@ -11,8 +11,18 @@ export const isSameLine = (said: string, printed: string): boolean => essence(sa
 
 export const linesOf = (text: string): readonly string[] => text.trimEnd().split('\n');
 
+/** A backup reports its progress only if it takes long, as on a slow machine. */
+const lateProgress = /^backup +\d+ % /;
+
 /** `...` stands for any lines, or none. */
-export function isSameText(said: readonly string[], printed: readonly string[]): boolean {
+export const isSameText = (said: readonly string[], printed: readonly string[]): boolean =>
+  matches(said, printed) ||
+  matches(
+    said,
+    printed.filter((line) => !lateProgress.test(line)),
+  );
+
+function matches(said: readonly string[], printed: readonly string[]): boolean {
   // For each place of `printed`: whether the lines of `said` so far can end there.
   let ends = [true, ...printed.map(() => false)];
   for (const line of said) {

@@ -8,8 +8,9 @@ import { createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { connect } from 'nats';
 import test from '#ava';
-import { type Bus, connectNats, lanes } from '../../src/protocol/transport/index.js';
+import { type Bus, type BusMessage, connectNats, lanes } from '../../src/protocol/transport/index.js';
 import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
 import { freePort, startNatsServer } from '../support/nats-server.js';
 import { until as untilSo } from '../support/until.js';
@@ -204,7 +205,7 @@ test("a new server's smaller max_payload is respected, and messages sized for th
   t.throws(() => bus.publish('client', 'sizes', Buffer.alloc(100_001)), { code: 'TOO_LARGE', message: /max_payload/ });
 });
 
-test('a graceful server shutdown loses no message', async (t) => {
+test('a graceful server shutdown loses no message between the bus and its servers', async (t) => {
   const routes = [await freePort(), await freePort()];
   const monitors = [await freePort(), await freePort()];
   const urls = routes.map((port) => `"nats://127.0.0.1:${port}"`).join(', ');
@@ -220,51 +221,44 @@ test('a graceful server shutdown loses no message', async (t) => {
   );
   t.teardown(() => Promise.all(servers.map((server) => server.stop())));
   const [leaving, staying] = servers as [(typeof servers)[0], (typeof servers)[0]];
-  const from = await connectNats({ servers: [staying.url], name: 'from' }, ['client']);
-  const to = await connectNats({ servers: [leaving.url], name: 'to' }, ['client']);
-  t.teardown(() => Promise.all([from.close(), to.close()]));
-  const answers = new Set<string>();
+  // The requester stays on the leaving server. That server would drop a request that was still on the route from the
+  // other one when the subscription moved.
+  const requester = await connect({ servers: [leaving.url] });
+  const bystander = await connect({ servers: [staying.url] });
+  const bus = await connectNats({ servers: [leaving.url], name: 'test' }, ['client']);
+  t.teardown(() => Promise.all([requester.close(), bystander.close(), bus.close()]));
   const changes: boolean[] = [];
-  to.onConnectionChange((_, connected) => changes.push(connected));
-  const inbox = from.newInbox();
-  from.subscribe('client', `${inbox}.*`, ({ subject, noResponders }) => {
-    if (!noResponders) answers.add(subject);
+  bus.onConnectionChange((_, connected) => changes.push(connected));
+  const answered = new Set<string>();
+  const refused = new Set<string>();
+  requester.subscribe('response.*', {
+    callback: (_, { subject, headers }) => void (headers?.code === 503 ? refused : answered).add(subject),
   });
-  let isHeard = false;
-  to.subscribe(
-    'client',
-    'asked',
-    ({ replyTo, payload }) => {
-      isHeard = true;
-      if (replyTo !== undefined) to.publish('client', replyTo, payload);
-    },
-    { queue: 'kv' },
-  );
-  // The servers have to find each other first.
-  while (!isHeard) {
-    from.publish('client', 'asked', Buffer.from('?'));
-    await sleep(20);
-  }
+  const echo = ({ replyTo = '', payload }: BusMessage): void => bus.publish('client', replyTo, payload);
+  bus.subscribe('client', 'asked', echo, { queue: 'kv' });
+  await bus.flush('client');
+  await untilSo('the servers have found each other', () => {
+    bystander.publish('response.probe', 'x');
+    return answered.has('response.probe');
+  });
+  await bystander.close();
+
   let sent = 0;
   let isSending = true;
   const sending = (async () => {
     while (isSending) {
-      for (let n = 0; n < 20; n++) from.publish('client', 'asked', Buffer.from('x'), { replyTo: `${inbox}.${sent++}` });
+      for (let n = 0; n < 20; n++) requester.publish('asked', 'x', { reply: `response.${sent++}` });
       await sleep(1);
     }
   })();
-  await sleep(200);
+  await until(() => answered.size > 1000);
   leaving.askToLeave();
-  while ((await connectionsOf(monitors[1] as number)) < 2) await sleep(20);
-  // A server in lame duck mode ends by itself once it has no clients.
-  while ((await connectionsOf(monitors[0] as number).catch(() => 0)) > 0) await sleep(20);
-  // The server may still be forwarding the last responses that it got.
-  const sentBefore = sent;
-  await until(() => answers.has(`${inbox}.${sentBefore - 1}`) && answers.size >= sentBefore);
-  await leaving.stop();
+  await untilSo('only the requester is left', async () => (await connectionsOf(monitors[0] as number)) === 1);
+  const answeredBefore = answered.size;
+  await until(() => answered.size > answeredBefore + 1000);
   isSending = false;
   await sending;
-  await from.flush('client');
-  await until(() => answers.size === sent);
+  // A request is refused if the subscription's new place is not known yet. Then the requester can safely repeat it.
+  await until(() => answered.size - 1 + refused.size === sent);
   t.deepEqual(changes, [], 'it never was without a connection');
 });

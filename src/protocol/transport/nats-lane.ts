@@ -6,7 +6,8 @@
  *    the lane.
  * 2. All waiting uses the monotonic clock.
  * 3. Every subscription exists on every open connection. When a server shuts down gracefully (lame duck mode) there are
- *    briefly two, so a message may be received twice, but none is lost.
+ *    briefly two, so a message may be received twice. None is lost between the lane and either server, but the old server
+ *    drops what reaches it from other servers after the subscription has moved.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, RingraftError } from '../../base/index.js';

@@ -1,6 +1,6 @@
 /**
  * Goal: when all nodes start together, each shard elects its preferred leader at once, and no leadership transfer is
- * needed.
+ * needed. A node that returns later gets its shards back without disturbing them.
  * Method: simulated scenarios (`scenario.ts`) with twelve shards on three nodes.
  */
 import test from '#ava';
@@ -55,5 +55,27 @@ test(
     const moved = s.map.shards.filter(({ replicas }) => replicas[0]?.nodeId === node.id).length;
     t.is(s.checks.elections - before, moved);
     t.is(s.logged('transferring leadership to the preferred node'), moved);
+  }),
+);
+
+test(
+  'a leader finishes the snapshot that it is sending before it returns the shard to the preferred node',
+  scenario({ limits: { retainedLogBytes: 0, trimEveryBytes: 2000 }, segmentBytes: 64 * 1024 }, async (t, s) => {
+    const [preferred, lagging] = [s.leader(), s.follower()];
+    lagging.crash(true);
+    await s.fill(10, 30_000);
+    await s.run(1000);
+    preferred.crash(true);
+    lagging.start();
+    await s.until(() => lagging.isServing, 5000, 'the lagging node serves');
+    const map = { ...s.map, epoch: 2, settings: { ...s.map.settings, snapshotBytesPerSecond: 16_384 } };
+    for (const node of s.nodes) node.life?.run(() => node.host?.adoptMap(map));
+    const isSending = (): boolean => s.nodes.some((node) => (node.host?.status.sendingSnapshots?.[0]?.bytes ?? 0) > 0);
+    await s.until(isSending, 10_000, 'a snapshot is being sent');
+    preferred.start();
+    await s.until(() => s.leaderOf(s.shard) === preferred, 60_000, 'the preferred node leads');
+    t.is(s.logged('sent a snapshot'), 1);
+    await s.run(2000);
+    t.is(s.logged('a snapshot transfer failed'), 0);
   }),
 );

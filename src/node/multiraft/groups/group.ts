@@ -83,6 +83,8 @@ export class Group {
   roomier = new TakeoverCandidates();
   /** Followers that are being sent a snapshot. */
   readonly sendingSnapshots = new Set<ReplicaId>();
+  /** How many of those snapshots the followers have begun to receive. A change of leader would restart them. */
+  acceptedSnapshots = 0;
   /** The event loop's callback for applied entries, cached to avoid a closure per turn. */
   onApplied: ((applied: readonly AppliedEntry[]) => void) | undefined;
   /** The last configuration that was merged into `nodes`. */

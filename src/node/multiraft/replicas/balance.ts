@@ -1,6 +1,7 @@
 /**
  * Leader balancing. A leader that is not its shard's preferred one transfers leadership once the preferred replica is
- * alive and has caught up. Transfers are spread over several steps, so that a returning node is not flooded.
+ * alive and has caught up. Transfers are spread over several steps, so that a returning node is not flooded. A leader
+ * first finishes the snapshots that it is sending, because the next leader would start them again.
  */
 import { type Logger, type NodeId, noReplica, type ReplicaId } from '../../../base/index.js';
 import type { Group } from '../groups/group.js';
@@ -28,7 +29,7 @@ export function balanceLeaders(
   const moved: Group[] = [];
   for (const group of groups) {
     const { raft } = group;
-    if (!raft.isLeader) continue;
+    if (!raft.isLeader || group.acceptedSnapshots > 0) continue;
     const { preferredLeader } = group;
     if (preferredLeader === noReplica || preferredLeader === group.replicaId) continue;
     if (isUnfit(group.preferredNode) || !group.handOverTries.mayTry(raft.currentTerm, nowMs)) continue;

@@ -230,9 +230,9 @@ export class SnapshotMover {
       const snapshot: SnapshotMetadata = { index: appliedIndex, term: appliedTerm, configuration };
       group.raft.snapshotBegun(request.to, appliedIndex);
       const place = keptArc === undefined ? {} : { arcEnd: keptArc.end };
-      return await transfer.run({ shardId: group.shardId, request: { ...request, snapshot }, ...place }, (maxBytes) =>
-        source.nextChunk(maxBytes),
-      );
+      await transfer.offer({ shardId: group.shardId, request: { ...request, snapshot }, ...place });
+      group.acceptedSnapshots++;
+      return await transfer.stream((maxBytes) => source.nextChunk(maxBytes)).finally(() => group.acceptedSnapshots--);
     } finally {
       this.progress.delete(progress);
       transfer.close();

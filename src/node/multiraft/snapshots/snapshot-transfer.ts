@@ -96,12 +96,16 @@ export class SnapshotTransfer {
     this.subscription.unsubscribe();
   }
 
-  /** Sends the snapshot. Resolves with its size once the receiver has staged and verified all of it. */
-  async run(begin: SnapshotBegin, nextChunk: (maxBytes: number) => Promise<Buffer | undefined>): Promise<number> {
+  /** Resolves once the receiver has accepted the snapshot. */
+  async offer(begin: SnapshotBegin): Promise<void> {
+    this.post('begin', 0, Buffer.from(JSON.stringify(begin)));
+    await this.untilUnanswered(0);
+  }
+
+  /** Sends the accepted snapshot. Resolves with its size once the receiver has staged and verified all of it. */
+  async stream(nextChunk: (maxBytes: number) => Promise<Buffer | undefined>): Promise<number> {
     let sequence = 0;
     const { clock, pacer, bandwidth } = this.parts;
-    this.post('begin', sequence, Buffer.from(JSON.stringify(begin)));
-    await this.untilUnanswered(0);
     for (;;) {
       const maxBytes = Math.min(chunkBytes, Math.floor(this.parts.bus.maxPayloadBytes / 2));
       const whole = await nextChunk(maxBytes);

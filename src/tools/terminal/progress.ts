@@ -1,6 +1,6 @@
 /** Progress reporting on stderr: a bar on a terminal, otherwise one line for every 10 % or phase. */
 import cliProgress from 'cli-progress';
-import { formatCount } from '../../base/text/index.js';
+import { formatBytes, formatCount } from '../../base/text/index.js';
 import { unguarded } from './guard.js';
 import type { Io } from './io.js';
 import { inCell } from './visible-text.js';
@@ -10,8 +10,10 @@ export type Progress = { advance(by: number): void; stop(): void };
 const secondsText = (seconds: number): string =>
   seconds < 60 ? `${Math.ceil(seconds)} s` : `${Math.floor(seconds / 60)} m ${Math.ceil(seconds % 60)} s`;
 
-/** If `total` is undefined, no progress is shown. */
+/** If `total` is undefined, no progress is shown. The unit `bytes` is shown as a size, such as `2.5 MB`. */
 export function startProgress(io: Pick<Io, 'err'>, what: string, total: number | undefined, unit: string): Progress {
+  const amount = unit === 'bytes' ? (bytes: number): string => formatBytes(Math.round(bytes)) : formatCount;
+  const suffix = unit === 'bytes' ? '' : ` ${unit}`;
   const started = performance.now();
   let done = 0;
   const rate = (): number => done / Math.max(0.001, (performance.now() - started) / 1000);
@@ -27,7 +29,7 @@ export function startProgress(io: Pick<Io, 'err'>, what: string, total: number |
         shown = tenths;
         const time = done < total ? `, ${left()} left` : '';
         io.err.write(
-          `${what} ${String(tenths * 10).padStart(3)} %  ${formatCount(done)} ${unit}  ${formatCount(rate())}/s${time}\n`,
+          `${what} ${String(tenths * 10).padStart(3)} %  ${amount(done)}${suffix}  ${amount(rate())}/s${time}\n`,
         );
       },
       stop: () => {},
@@ -35,7 +37,7 @@ export function startProgress(io: Pick<Io, 'err'>, what: string, total: number |
   }
   const bar = new cliProgress.SingleBar({
     stream: unguarded(io.err) as NodeJS.WriteStream,
-    format: `${inCell(what)} {bar} {percentage} %  {done} of {all} ${unit}  {rate}/s  {left} left`,
+    format: `${inCell(what)} {bar} {percentage} %  {done} of {all}${suffix}  {rate}/s  {left} left`,
     barCompleteChar: '█',
     barIncompleteChar: '░',
     barsize: 24,
@@ -43,9 +45,9 @@ export function startProgress(io: Pick<Io, 'err'>, what: string, total: number |
     clearOnComplete: false,
   });
   const payload = (): object => ({
-    done: formatCount(done),
-    all: formatCount(total),
-    rate: formatCount(rate()),
+    done: amount(done),
+    all: amount(total),
+    rate: amount(rate()),
     left: left(),
   });
   bar.start(total, 0, payload());
@@ -60,8 +62,8 @@ export function startProgress(io: Pick<Io, 'err'>, what: string, total: number |
 
 /** A progress indicator for work that runs in the cluster. Its progress may go backwards and its total may change. */
 export type Gauge = {
-  /** `total` is undefined while it is unknown. */
-  show(done: number, total: number | undefined, note: string): void;
+  /** `total` is undefined while it is unknown. `count` replaces the text `DONE of TOTAL UNIT`. */
+  show(done: number, total: number | undefined, note: string, count?: string): void;
   stop(): void;
 };
 
@@ -73,16 +75,18 @@ export function startGauge(io: Pick<Io, 'err'>, what: string, unit: string): Gau
 
 const partOf = (done: number, total: number): number => (total === 0 ? 1 : Math.min(1, done / total));
 
+const countText = (done: number, total: number | undefined, unit: string): string =>
+  total === undefined ? '' : `${formatCount(done)} of ${formatCount(total)} ${unit}`;
+
 function lineGauge(io: Pick<Io, 'err'>, what: string, unit: string): Gauge {
   let shown = '';
   return {
-    show(done, total, note) {
+    show(done, total, note, count = countText(done, total, unit)) {
       const tenths = total === undefined ? '' : `  ${String(Math.floor(10 * partOf(done, total)) * 10).padStart(3)} %`;
       const state = `${tenths}|${note}`;
       if (state === shown) return;
       shown = state;
-      const count = total === undefined ? '' : `  ${formatCount(done)} of ${formatCount(total)} ${unit}`;
-      io.err.write(`${what}${tenths}${count}${note === '' ? '' : `  ${note}`}\n`);
+      io.err.write(`${what}${tenths}${count === '' ? '' : `  ${count}`}${note === '' ? '' : `  ${note}`}\n`);
     },
     stop: () => {},
   };
@@ -101,9 +105,8 @@ function barGauge(stream: NodeJS.WriteStream, what: string, unit: string): Gauge
   let isStopped = false;
   bar.start(1, 0, { count: '', note: '' });
   return {
-    show(done, total, note) {
+    show(done, total, note, count = countText(done, total, unit)) {
       if (isStopped) return;
-      const count = total === undefined ? '' : `${formatCount(done)} of ${formatCount(total)} ${unit}`;
       bar.update(total === undefined ? 0 : partOf(done, total), { count, note: inCell(note) });
     },
     stop() {

@@ -6,6 +6,7 @@ import type {
   ComparedDiskSpeed,
   LastBackup,
   MemoryParts,
+  NodeCondition,
   NodeStatus,
   ReplicaDifference,
 } from '../../../protocol/wire/index.js';
@@ -163,7 +164,10 @@ const isWell = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }:
 /** A running node can lack data too: a supervisor may have restarted it after it lost its disk. */
 const isWithoutData = ({ running, isEmpty }: NodeRow): boolean => !running || isEmpty === true;
 
-async function look(context: Context): Promise<Found> {
+/** The conditions appear only in the table. `kvctl node ls` has them as JSON. */
+type Seen = { readonly found: Found; readonly conditions: ReadonlyMap<NodeId, NodeCondition> };
+
+async function look(context: Context): Promise<Seen> {
   const local = readState(context.stateDirectory);
   const client = await context.connect();
   const { map, leaders } = await mapWithConfirmedLeaders(client, context.clock, context.timeoutMs);
@@ -182,7 +186,7 @@ async function look(context: Context): Promise<Found> {
   const leaderless = leaders.filter((leader) => leader === null).length;
   const silent = nodes.filter(isWithoutData).map(({ id }) => id);
   const recovery = [...judgeMajorities(map, leaders, silent), ...judgeRecovery(map, context.clock.wallMs())];
-  return {
+  const found: Found = {
     cluster: map.cluster,
     natsUrl: local === undefined ? null : serverText(local),
     healthy: leaderless === 0 && nodes.every(isWell) && recovery.every(({ severity }) => severity !== 'problem'),
@@ -200,18 +204,24 @@ async function look(context: Context): Promise<Found> {
       replicas: replicas.map(({ nodeId }) => nodeId),
     })),
   };
+  return { found, conditions: new Map(map.nodes.map(({ id, condition }) => [id, condition])) };
 }
 
 const dash = (value: number | null, format: (value: number) => string = String): string =>
   value === null ? '-' : format(value);
 
-function drawNodes(nodes: readonly NodeRow[], colors: Colors): string {
+function stateText({ running }: NodeRow, condition: NodeCondition | undefined, colors: Colors): string {
+  const state = running ? colors.green('up') : colors.red('down');
+  return condition === 'draining' || condition === 'drained' ? `${state}, ${colors.yellow(condition)}` : state;
+}
+
+function drawNodes(nodes: readonly NodeRow[], conditions: Seen['conditions'], colors: Colors): string {
   const isRebuilding = nodes.some(({ rebuilding }) => rebuilding > 0);
   const columns = ['NODE', 'STATE', 'PID', 'MEMORY', 'REPLICAS', 'LEADERS', 'LAG', 'LOG'];
   if (isRebuilding) columns.push('REBUILDING');
   const rows = nodes.map((node) => [
     node.id,
-    node.running ? colors.green('up') : colors.red('down'),
+    stateText(node, conditions.get(node.id), colors),
     dash(node.pid),
     dash(node.memoryBytes, formatBytes),
     node.replicas,
@@ -280,7 +290,7 @@ function verdictLine({ state, sentence }: Verdict, colors: Colors): string {
 
 type Wanted = { readonly withShards: boolean; readonly withMemory: boolean };
 
-function drawn(found: Found, { withShards, withMemory }: Wanted, colors: Colors): string {
+function drawn({ found, conditions }: Seen, { withShards, withMemory }: Wanted, colors: Colors): string {
   const { cluster, leaderless, nodes, shards, lastBackup, expiryWarnings } = found;
   const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
   const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
@@ -293,7 +303,7 @@ function drawn(found: Found, { withShards, withMemory }: Wanted, colors: Colors)
   return [
     verdictLine(found.verdict, colors),
     `cluster ${cluster}, ${led}\n`,
-    drawNodes(nodes, colors),
+    drawNodes(nodes, conditions, colors),
     withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
     engineLine(nodes),
     withShards ? drawShards(shards, colors) : '',
@@ -316,10 +326,11 @@ export const status: Command = {
       .option('memory', { type: 'boolean', describe: 'Show what the memory of every node is made of' }),
   async run(context, args) {
     const { out, env } = context.io;
-    const found = await look(context);
+    const seen = await look(context);
+    const { found } = seen;
     const isJson = context.args.output === 'json';
     const wanted = { withShards: flag(args, 'shards'), withMemory: flag(args, 'memory') };
-    await write(out, isJson ? json(found) : drawn(found, wanted, colorsFor(out, env)));
+    await write(out, isJson ? json(found) : drawn(seen, wanted, colorsFor(out, env)));
     return found.healthy ? exitCodes.ok : exitCodes.error;
   },
 };

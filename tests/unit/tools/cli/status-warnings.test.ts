@@ -1,7 +1,10 @@
-/** Goal: `kvctl status` warns of expiry and of an old backup, and exits as it would without them. Method: nodes whose status a test sets. */
+/**
+ * Goal: `kvctl status` warns of expiry and of an old backup, marks drained nodes, and exits as it would without them.
+ * Method: nodes whose status a test sets.
+ */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
-import type { NodeStatus } from '../../../../src/protocol/wire/index.js';
+import type { NodeCondition, NodeStatus } from '../../../../src/protocol/wire/index.js';
 import { kvctl } from '../../../support/fake-client.js';
 import { aLeader, aNode, aShard, clusterTelling } from '../../../support/statuses.js';
 
@@ -77,4 +80,30 @@ test('the memory of the largest node is explained, and with --memory that of eve
   t.regex(text, /^n1 +50.* MB( +-){3} +7.* MB\nn2 +50.* 60.* MB +7.* MB\nn3( +-){9}$/m);
   t.deepEqual(JSON.parse((await status(nodes, '-o', 'json')).text).nodes[1].memoryParts, rocks);
   t.notRegex((await status([])).text, /memory of/);
+});
+
+test('a draining or drained node is marked in the table; the JSON fields and the exit code stay', async (t) => {
+  const run = async (condition: NodeCondition, isRunning: boolean, ...more: string[]) => {
+    const follower = (id: number) => aNode(`n${id}`, [aShard({ replicaId: replicaId(id) })]);
+    const client = clusterTelling(aNode('n1', [aLeader()]), follower(2), isRunning ? follower(3) : 'down');
+    const { map, leaders } = await client.map();
+    const nodes = map.nodes.map((node) => (node.id === 'n3' ? { ...node, condition } : node));
+    client.clusterMap = { map: { ...map, nodes }, leaders };
+    const { code, out } = await kvctl(['status', '--state-dir', '/nonexistent', ...more], { client });
+    return { code, text: out.toString() };
+  };
+  for (const [condition, isRunning, state] of [
+    ['up', true, 'up'],
+    ['down', false, 'down'],
+    ['draining', true, 'up, draining'],
+    ['draining', false, 'down, draining'],
+    ['drained', true, 'up, drained'],
+    ['drained', false, 'down, drained'],
+  ] as const) {
+    const { code, text } = await run(condition, isRunning);
+    t.deepEqual(text.match(/(?<=^n\d +)[a-z]+(, [a-z]+)?/gm)?.slice(), ['up', 'up', state]);
+    t.is(code, isRunning ? 0 : 1);
+    const nodesIn = async (given: NodeCondition) => JSON.parse((await run(given, isRunning, '-o', 'json')).text).nodes;
+    t.deepEqual(await nodesIn(condition), await nodesIn('up'));
+  }
 });

@@ -11,10 +11,12 @@ import {
   type MapChange,
   type MapNode,
   type MoveView,
+  type NodeStatus,
   namedMemoryParts,
 } from '../../protocol/wire/index.js';
 import type { Availability, ClusterFinding, SurveyedNode } from '../health/index.js';
 import {
+  copiedPartOf,
   judgeAvailability,
   judgeBackup,
   judgeCluster,
@@ -25,6 +27,7 @@ import {
   replacementOf,
   reportedLeaders,
   shardsWithoutLeader,
+  snapshotProgressOf,
   verdictOf,
 } from '../health/index.js';
 import type {
@@ -122,11 +125,16 @@ const busyNews = ({ keys, advice }: BusyKeys): HotKeysSummary => ({
   advice,
 });
 
-const moveNews = ({ shardId, from, to, phase, progress }: MoveView, { shards }: Availability): MoveSummary => ({
-  ...{ shard: shardId, from, to, phase },
-  isBlocked: shards.some(({ shard, state }) => shard.id === shardId && state === 'noMajority'),
-  part: progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex)),
-});
+function moveNews(move: MoveView, { shards }: Availability, statuses: readonly NodeStatus[]): MoveSummary {
+  const { shardId, from, to, phase, progress } = move;
+  const snapshot = snapshotProgressOf(move, statuses) ?? null;
+  const partOfLog = progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex));
+  return {
+    ...{ shard: shardId, from, to, phase, snapshot },
+    isBlocked: shards.some(({ shard, state }) => shard.id === shardId && state === 'noMajority'),
+    part: snapshot === null ? partOfLog : copiedPartOf(snapshot),
+  };
+}
 
 /**
  * The manager also reports an absent node as text, with the outlook for its replicas. The verdict and `nodeUnwell` say the
@@ -157,6 +165,7 @@ export function clusterNews(seen: Seen, words: FormatFinding): ClusterSummary {
   const leaders = shards.map(({ leader }) => leader as NodeId | null);
   const findings = findingsOf(seen, leaders, words);
   const availability = judgeAvailability(map, nodes);
+  const statuses = nodes.flatMap(({ status }) => status ?? []);
   const { state, sentence } = verdictOf(map, nodes);
   return {
     cluster: map.cluster,
@@ -167,7 +176,7 @@ export function clusterNews(seen: Seen, words: FormatFinding): ClusterSummary {
     nodes: nodes.map((node) => nodeNews(node, seen, availability)),
     shards,
     buckets: map.buckets.filter(({ isRemoved }) => !isRemoved).map(bucketNews),
-    moves: (view?.moves ?? []).map((move) => moveNews(move, availability)),
+    moves: (view?.moves ?? []).map((move) => moveNews(move, availability, statuses)),
     waitingMoves: view?.waitingMoves ?? 0,
     busy: busyNews(busy),
     lately: changes.map(({ atMs, summary }) => ({ atMs, text: summary })),

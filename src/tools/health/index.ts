@@ -42,5 +42,6 @@ export {
   type Situation,
 } from './restart.js';
 export { judgeShard, memberOf, type SeenReplica } from './shard.js';
+export { copiedPartOf, minCopiedPart, type SnapshotProgress, snapshotProgressOf } from './snapshots.js';
 export { leaderAmong, type NodeState, replicaOf, type SurveyedNode, survey } from './survey.js';
 export { type Verdict, verdictOf } from './verdict.js';

@@ -4,23 +4,21 @@
  * The bytes come from counters that nodes of every release have. The size of a replica is estimated from the snapshots
  * so far, and newer nodes also report how far a running one is. A node that does not respond is left out of that sample.
  */
-import { isRingraftError, systemShardId } from '../../../base/index.js';
 import { formatAge, formatBytes } from '../../../base/text/index.js';
 import { movesLeft } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import type { ClusterView, NodeStatus } from '../../../protocol/wire/index.js';
+import { minCopiedPart } from '../../health/index.js';
 import type { Context } from '../frame/context.js';
+import { statusesOfLiveNodes } from './move-snapshots.js';
 
-const sampleEveryMs = 1000;
+export const sampleEveryMs = 1000;
 /** A large cluster is sampled less often. */
-const sampleMsPerNode = 100;
-const statusTimeoutMs = 1000;
+export const sampleMsPerNode = 100;
 /** Without a terminal, every new note is a line of output. */
 const lineEveryMs = 5000;
 /** The rate is the average over about this time. */
 const rateWindowMs = 20_000;
-/** With less of a snapshot copied, the size of a replica cannot be estimated. */
-const minCopiedPart = 0.02;
 
 /** What was copied during the whole wait. */
 export type Copied = { readonly bytes: number; readonly bytesPerSecond: number; readonly seconds: number };
@@ -68,7 +66,7 @@ export class CopyMeter {
     this.sampledMs = nowMs;
     this.sampledMoves = movesLeft(view);
     if (hasMoved) this.shownMs = Number.NEGATIVE_INFINITY;
-    const statuses = await this.statuses(view);
+    const statuses = await statusesOfLiveNodes(this.client, view);
     for (const status of statuses) this.count(status);
     const sample = { atMs: this.context.clock.nowMs(), bytes: this.bytes };
     const [oldest = sample] = this.recent;
@@ -93,16 +91,6 @@ export class CopyMeter {
     const { bytes, seconds, bytesPerSecond } = copied;
     const rate = `${formatBytes(bytesPerSecond)}/s`;
     this.context.io.err.write(`copied ${formatBytes(bytes)} in ${formatAge(1000 * seconds)}, ${rate}\n`);
-  }
-
-  private async statuses({ nodes }: ClusterView): Promise<readonly NodeStatus[]> {
-    const ask = (id: string): Promise<NodeStatus[]> =>
-      // Naming a shard keeps the response small.
-      this.client.nodeStatus(id, statusTimeoutMs, systemShardId).then(
-        (status) => [status],
-        (error: unknown) => (isRingraftError(error) ? [] : Promise.reject(error)),
-      );
-    return (await Promise.all(nodes.filter(({ liveness }) => liveness === 'alive').map(({ id }) => ask(id)))).flat();
   }
 
   private count({ nodeId, startedAtMs, counters }: NodeStatus): void {

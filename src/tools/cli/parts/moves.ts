@@ -1,8 +1,10 @@
 /** Formats replica moves. Pure. */
 
-import { counted, formatAge, formatCount } from '../../../base/text/index.js';
+import { counted, formatAge, formatBytes, formatCount } from '../../../base/text/index.js';
 import type { ClusterView, MoveView } from '../../../protocol/wire/index.js';
+import { copiedPartOf, type SnapshotProgress } from '../../health/index.js';
 import { type Colors, table } from '../../terminal/index.js';
+import type { ShownMove } from './move-snapshots.js';
 
 export const phases: Readonly<Record<MoveView['phase'], string>> = {
   waiting: 'asks for a replica',
@@ -18,17 +20,27 @@ export function progressText({ progress }: MoveView): string {
   return `${percent} % (${formatCount(matchIndex)} of ${formatCount(lastIndex)})`;
 }
 
-export function drawMoves(moves: readonly MoveView[], colors: Colors): string {
-  const names = ['SHARD', 'FROM', 'TO', 'PHASE', 'ENTRIES', 'AGE'];
+export const copiedText = ({ bytes, totalBytes }: SnapshotProgress): string =>
+  totalBytes === null ? formatBytes(bytes) : `${formatBytes(bytes)} of about ${formatBytes(totalBytes)}`;
+
+function snapshotText(snapshot: SnapshotProgress): string {
+  const part = copiedPartOf(snapshot);
+  return part === null ? copiedText(snapshot) : `${Math.floor(100 * part)} % (${copiedText(snapshot)})`;
+}
+
+export function drawMoves(moves: readonly ShownMove[], colors: Colors): string {
+  const hasSnapshots = moves.some(({ snapshot }) => snapshot !== undefined);
+  const names = ['SHARD', 'FROM', 'TO', 'PHASE', 'ENTRIES', ...(hasSnapshots ? ['SNAPSHOT'] : []), 'AGE'];
   const rows = moves.map((move) => [
     move.shardId === 0 ? 'system' : move.shardId,
     move.from.join(' ') || '(new)',
     move.to.join(' ') || '-',
     phases[move.phase],
-    progressText(move),
+    move.snapshot === undefined ? progressText(move) : '-',
+    ...(hasSnapshots ? [move.snapshot === undefined ? '-' : snapshotText(move.snapshot)] : []),
     formatAge(move.ageMs),
   ]);
-  const right = ['SHARD', 'ENTRIES', 'AGE'];
+  const right = ['SHARD', 'ENTRIES', 'SNAPSHOT', 'AGE'];
   return table(
     names.map((name) => ({ name, right: right.includes(name) })),
     rows,

@@ -46,6 +46,8 @@ export type MoveSummary = {
   readonly isBlocked: boolean;
   /** The progress from 0 to 1, or null if it is not known yet. */
   readonly part: number | null;
+  /** Null unless a snapshot is being sent. The total is an estimate, and null while it is unknown. */
+  readonly snapshot: { readonly bytes: number; readonly totalBytes: number | null } | null;
 };
 
 /** The hot keys, busiest first. */

@@ -11,6 +11,10 @@ export function bytesText(bytes: number): string {
   return unitOf(byteUnits[power - 1] as string, value < 10 ? 1 : 0).format(value);
 }
 
+/** Formats the progress of a copy whose total is an estimate: `93 MB of about 372 MB`. */
+export const copiedText = (bytes: number, totalBytes: number | null): string =>
+  totalBytes === null ? bytesText(bytes) : `${bytesText(bytes)} of about ${bytesText(totalBytes)}`;
+
 export const countText = (count: number): string => count.toLocaleString('en');
 
 /** Formats a count with its noun: `1 replica`, `3 replicas`. */

@@ -4,7 +4,7 @@ import type { ClusterSummary, MoveSummary, ShardSummary } from '../messages/clus
 import { arcPath } from './arcs.js';
 import { messageOf, order } from './http-client.js';
 import { MarkedPath, Patterns, Swatch } from './node-mark.js';
-import { counted } from './quantities.js';
+import { copiedText, counted } from './quantities.js';
 
 const outerRadius = 108;
 const leaderWidth = 22;
@@ -166,6 +166,9 @@ const phases: Readonly<Record<MoveSummary['phase'], string>> = {
   cleaning: 'removing the old replica',
 };
 
+const phaseText = (phase: MoveSummary['phase'], snapshot: MoveSummary['snapshot']): string =>
+  snapshot === null ? phases[phase] : `${phases[phase]}: ${copiedText(snapshot.bytes, snapshot.totalBytes)}`;
+
 function pathText(from: readonly string[], to: readonly string[]): string {
   if (to.length === 0) return `off ${from.join(', ')}`;
   return from.length === 0 ? `also to ${to.join(', ')}` : `${from.join(', ')} → ${to.join(', ')}`;
@@ -174,10 +177,10 @@ function pathText(from: readonly string[], to: readonly string[]): string {
 function Moves({ moves, waitingMoves }: Pick<ClusterSummary, 'moves' | 'waitingMoves'>) {
   return (
     <ul class="moves">
-      {moves.map(({ shard, from, to, phase, part, isBlocked }) => (
+      {moves.map(({ shard, from, to, phase, part, snapshot, isBlocked }) => (
         <li key={shard}>
           {shard === 0 ? 'The cluster map' : `Shard ${shard}`}: {pathText(from, to)}
-          <small>{isBlocked ? 'blocked: the shard has no majority' : phases[phase]}</small>
+          <small>{isBlocked ? 'blocked: the shard has no majority' : phaseText(phase, snapshot)}</small>
           {isBlocked ? null : <progress value={part ?? undefined} />}
         </li>
       ))}

@@ -92,6 +92,18 @@ test('busy keys are named as in the list of keys', (t) => {
   t.deepEqual(busy.advice, ['spread it']);
 });
 
+test('a move whose snapshot is being sent shows its bytes, not its log position', (t) => {
+  const view = aView(threeNodes(), { moves: [aMove({ progress: { matchIndex: 0, lastIndex: 200 } })] });
+  const moveAt = (fields: { part?: number }) => {
+    const sendingSnapshots = [{ shardId: shardId(7), to: nodeId('n4'), bytes: 93e6, ...fields }];
+    const sender = { ...up('n1'), status: aNode('n1', [aLeader()], { sendingSnapshots }) };
+    return news({ view, nodes: [sender, up('n2'), down('n3')] }).moves[0];
+  };
+  t.like(moveAt({ part: 0.25 }), { part: 0.25, snapshot: { bytes: 93e6, totalBytes: 372e6 } });
+  t.like(moveAt({}), { part: null, snapshot: { bytes: 93e6, totalBytes: null } });
+  t.like(news({ view }).moves[0], { part: 0, snapshot: null });
+});
+
 test('moves show their progress', (t) => {
   const view = aView(threeNodes(), { moves: [aMove(), aMove({ progress: null })], waitingMoves: 3 });
   const { moves, waitingMoves, health } = news({ view });

@@ -4,6 +4,7 @@ import { arcPath } from '../../../../src/tools/console/pages/arcs.js';
 import { chartWindow } from '../../../../src/tools/console/pages/chart-window.js';
 import { hexText } from '../../../../src/tools/console/pages/hex-text.js';
 import { brokenJson, indentedJson, jsonPieces, markedLines } from '../../../../src/tools/console/pages/json-text.js';
+import { copiedText } from '../../../../src/tools/console/pages/quantities.js';
 import { bytesIn, type Form, idOf, written } from '../../../../src/tools/console/pages/value-forms.js';
 
 test('a chart shows one minute at first, and grows with its samples to ten', (t) => {
@@ -33,6 +34,10 @@ test('bytes are shown as a hex dump, with offsets and characters', (t) => {
   const [first = '', second = ''] = hexText(Buffer.from('0123456789abcdef\0é').toString('base64')).split('\n');
   t.regex(first, /^000000 {2}30 31 .* 66 {2}0123456789abcdef$/);
   t.regex(second, /^000010 {2}00 c3 a9 +···$/);
+});
+
+test('a copy shows its total once there is an estimate', (t) => {
+  t.deepEqual([copiedText(93e6, 372e6), copiedText(93e6, null)], ['93 MB of about 372 MB', '93 MB']);
 });
 
 test('a whole ring is drawn in parts', (t) => {

@@ -18,12 +18,13 @@ import type { Context } from '../../frame/context.js';
 import { settingsLine } from '../../parts/cluster-settings.js';
 import { levelText } from '../../parts/feature-level.js';
 import { findingText, warningLines } from '../../parts/findings.js';
+import { type ShownView, withSnapshots } from '../../parts/move-snapshots.js';
 import { drawMoves, movesSummary } from '../../parts/moves.js';
 import { show, type Watched, watch, watchOption } from '../../parts/watch.js';
 
 type Found = {
   readonly cluster: string;
-  readonly view: ClusterView;
+  readonly view: ShownView;
   readonly shards: number;
   readonly leaderless: readonly ShardId[];
   /** One message for each problem. Empty if the cluster is healthy. */
@@ -124,7 +125,7 @@ async function watched(context: Context): Promise<Watched<Found>> {
       );
       return {
         cluster: map.cluster,
-        view,
+        view: await withSnapshots(client, view),
         shards: map.shards.length,
         ...said,
         warnings: [...said.warnings, ...spreadWarnings(map)],

@@ -3,11 +3,14 @@ import { RingraftError } from '../../../../base/index.js';
 import { parseId, parseNodeId } from '../../../../base/text/index.js';
 import { fetchMap, fetchView, order, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
-import { allShards } from '../../../../protocol/wire/index.js';
+import { allShards, type ClusterView, type MoveView } from '../../../../protocol/wire/index.js';
+import type { SnapshotProgress } from '../../../health/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, text } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { phases } from '../../parts/moves.js';
+import { sampleEveryMs, sampleMsPerNode } from '../../parts/copy-meter.js';
+import { withSnapshots } from '../../parts/move-snapshots.js';
+import { copiedText, phases } from '../../parts/moves.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
 type Move = { readonly shard: number; readonly from: string; readonly to: string };
@@ -38,17 +41,38 @@ async function isInPlace(client: RingraftClient, { shard, from, to }: Move, time
   return !placed.includes(from) && entry?.leaving.length === 0;
 }
 
+/** Returns a function for every poll. It asks the nodes less often than that, and repeats their last figures in between. */
+function snapshotSampler({ clock }: Context, client: RingraftClient) {
+  let sampledMs = Number.NEGATIVE_INFINITY;
+  let snapshot: SnapshotProgress | undefined;
+  return async (view: ClusterView, move: MoveView): Promise<SnapshotProgress | undefined> => {
+    if (move.phase !== 'copying') return undefined;
+    const everyMs = Math.max(sampleEveryMs, sampleMsPerNode * view.nodes.length);
+    if (clock.nowMs() - sampledMs >= everyMs) {
+      sampledMs = clock.nowMs();
+      snapshot = (await withSnapshots(client, { ...view, moves: [move] })).moves[0]?.snapshot;
+    }
+    return snapshot;
+  };
+}
+
 /** Returns false after Ctrl-C. */
 async function untilMoved(context: Context, client: RingraftClient, move: Move, limitMs: number | undefined) {
   const { shard, from, to } = move;
   const gauge = startGauge(context.io, `shard ${shard} from ${from} to ${to}`, 'entries');
+  const snapshotOf = snapshotSampler(context, client);
   const look = async (): Promise<boolean> => {
-    const { moves } = await fetchView(client, context.timeoutMs);
-    const found = moves.find(({ shardId }) => shardId === shard);
+    const view = await fetchView(client, context.timeoutMs);
+    const found = view.moves.find(({ shardId }) => shardId === shard);
     if (found === undefined) {
       const isDone = await isInPlace(client, move, context.timeoutMs);
       if (!isDone) gauge.show(0, undefined, 'waits for its turn');
       return isDone;
+    }
+    const snapshot = await snapshotOf(view, found);
+    if (snapshot !== undefined) {
+      gauge.show(snapshot.bytes, snapshot.totalBytes ?? undefined, phases[found.phase], copiedText(snapshot));
+      return false;
     }
     const { matchIndex = 0, lastIndex } = found.progress ?? {};
     gauge.show(Math.min(matchIndex, lastIndex ?? matchIndex), lastIndex, phases[found.phase]);

@@ -1,8 +1,8 @@
 /** kvctl shard moves: shows the replica moves in progress. */
 import { fetchView } from '../../../../client/admin/index.js';
-import type { ClusterView } from '../../../../protocol/wire/index.js';
 import { colorsFor, exitCodes } from '../../../terminal/index.js';
 import { type Command, flag } from '../../frame/command.js';
+import { type ShownView, withSnapshots } from '../../parts/move-snapshots.js';
 import { drawMoves, movesSummary } from '../../parts/moves.js';
 import { show, watch, watchOption } from '../../parts/watch.js';
 
@@ -17,12 +17,12 @@ export const moves: Command = {
     const client = await context.connect();
     const colors = colorsFor(context.io.out, context.io.env);
     const watched = {
-      look: (timeoutMs: number): Promise<ClusterView> => fetchView(client, timeoutMs),
-      draw: (view: ClusterView): string => {
+      look: async (timeoutMs: number): Promise<ShownView> => withSnapshots(client, await fetchView(client, timeoutMs)),
+      draw: (view: ShownView): string => {
         const table = view.moves.length === 0 ? '' : drawMoves(view.moves, colors);
         return `${movesSummary(view)}\n${table}`;
       },
-      data: ({ epoch, moves, waitingMoves, problems }: ClusterView): object => ({
+      data: ({ epoch, moves, waitingMoves, problems }: ShownView): object => ({
         epoch,
         moves,
         waitingMoves,

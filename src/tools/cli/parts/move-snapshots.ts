@@ -1,0 +1,35 @@
+/** Asks the nodes for the snapshots of replica moves. The manager knows only log positions, which stand still meanwhile. */
+import { isRingraftError, systemShardId } from '../../../base/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import type { ClusterView, MoveView, NodeStatus } from '../../../protocol/wire/index.js';
+import { type SnapshotProgress, snapshotProgressOf } from '../../health/index.js';
+
+const statusTimeoutMs = 1000;
+
+type Client = Pick<RingraftClient, 'nodeStatus'>;
+
+/** `snapshot` is present only while one is being sent. */
+export type ShownMove = MoveView & { readonly snapshot?: SnapshotProgress };
+
+export type ShownView = Omit<ClusterView, 'moves'> & { readonly moves: readonly ShownMove[] };
+
+/** A node that does not respond is left out. */
+export async function statusesOfLiveNodes(client: Client, { nodes }: ClusterView): Promise<readonly NodeStatus[]> {
+  const ask = (id: string): Promise<NodeStatus[]> =>
+    // Naming a shard keeps the response small.
+    client.nodeStatus(id, statusTimeoutMs, systemShardId).then(
+      (status) => [status],
+      (error: unknown) => (isRingraftError(error) ? [] : Promise.reject(error)),
+    );
+  return (await Promise.all(nodes.filter(({ liveness }) => liveness === 'alive').map(({ id }) => ask(id)))).flat();
+}
+
+export async function withSnapshots(client: Client, view: ClusterView): Promise<ShownView> {
+  if (!view.moves.some(({ phase }) => phase === 'copying')) return view;
+  const statuses = await statusesOfLiveNodes(client, view);
+  const moves = view.moves.map((move) => {
+    const snapshot = snapshotProgressOf(move, statuses);
+    return snapshot === undefined ? move : { ...move, snapshot };
+  });
+  return { ...view, moves };
+}

@@ -13,6 +13,8 @@ const info = JSON.stringify({ server_id: 'T', version: '2.9.10', proto: 1, heade
 class Peer {
   sid = '';
   private text = '';
+  /** A `PONG` in the middle of a message would become part of its payload, so it waits for the end. */
+  private heldPongs: string | undefined;
 
   constructor(
     readonly socket: Socket,
@@ -27,12 +29,27 @@ class Peer {
     this.socket.write(`INFO ${info}\r\n`);
   }
 
+  beginMessage(start: string): void {
+    this.heldPongs = '';
+    this.socket.write(start);
+  }
+
+  endMessage(rest: string): void {
+    this.socket.write(`${rest}${this.heldPongs}`);
+    this.heldPongs = undefined;
+  }
+
+  private pong(): void {
+    if (this.heldPongs === undefined) this.socket.write('PONG\r\n');
+    else this.heldPongs += 'PONG\r\n';
+  }
+
   private take(text: string): void {
     this.text += text;
     const lines = this.text.split('\r\n');
     this.text = lines.pop() ?? '';
     for (const line of lines) {
-      if (line === 'PING') this.socket.write('PONG\r\n');
+      if (line === 'PING') this.pong();
       const [verb, subject, sid = ''] = line.split(' ');
       if (verb === 'SUB' && subject === 'numbers') this.sid = sid;
     }
@@ -74,13 +91,13 @@ test('an attempt to connect that was given up, and ends later, changes nothing o
   const silent = await peerAt(1);
   const standing = await peerAt(2);
   await until(() => standing.sid !== '' && changes.at(-1) === true);
-  standing.socket.write(`MSG numbers ${standing.sid} ${size}\r\n${'a'.repeat(size / 2)}`);
+  standing.beginMessage(`MSG numbers ${standing.sid} ${size}\r\n${'a'.repeat(size / 2)}`);
   silent.greet();
   await new Promise((resolve) => setTimeout(resolve, 50));
   silent.socket.destroy();
   // Time enough for the client to react.
   await new Promise((resolve) => setTimeout(resolve, 700));
-  standing.socket.write(`${'b'.repeat(size / 2)}\r\nMSG numbers ${standing.sid} 3\r\nend\r\n`);
+  standing.endMessage(`${'b'.repeat(size / 2)}\r\nMSG numbers ${standing.sid} 3\r\nend\r\n`);
   await until(() => heard.includes('end') || peers.length > 3);
   t.deepEqual(heard, ['a'.repeat(size / 2) + 'b'.repeat(size / 2), 'end']);
   t.deepEqual(changes, [false, true]);

@@ -8,11 +8,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { createUser } from 'nkeys.js';
-import test from '#ava';
+import test, { type ExecutionContext } from '#ava';
 import type { RingraftError } from '../../src/base/index.js';
 import { type Bus, type BusMessage, connectNats, type Lane } from '../../src/protocol/transport/index.js';
 import { freePort, type NatsServer, startNatsServer } from '../support/nats-server.js';
 import { RawNats } from '../support/raw-nats.js';
+import { until as untilHolds } from '../support/until.js';
 
 let server: NatsServer;
 const buses: Bus[] = [];
@@ -22,6 +23,9 @@ async function connect(url = server.url, wanted: readonly Lane[] = ['client']): 
   buses.push(bus);
   return bus;
 }
+
+/** A bus redials a stopped server until it is closed, and would disturb a later test that gets the same port. */
+const closeAtEnd = (t: ExecutionContext, bus: Bus): void => t.teardown(() => bus.close());
 
 test.before(async () => {
   server = await startNatsServer('max_payload: 65536');
@@ -157,6 +161,7 @@ test('what is published while the server is down is dropped, and subscriptions c
   const own = await startNatsServer();
   t.teardown(() => own.stop());
   const bus = await connect(own.url);
+  closeAtEnd(t, bus);
   const changes: boolean[] = [];
   bus.onConnectionChange((_, connected) => changes.push(connected));
   const { seen, until } = collect(bus, 'again');
@@ -199,7 +204,7 @@ test('a subject that is not permitted is reported to onError', async (t) => {
   const own = await startNatsServer(`authorization { users: [{ user: a, password: b, permissions: ${permissions} }] }`);
   t.teardown(() => own.stop());
   const bus = await connectNats({ servers: [own.url], name: 'test', user: 'a', password: 'b' }, ['client']);
-  buses.push(bus);
+  closeAtEnd(t, bus);
   const told = new Promise<RingraftError>((resolve) => bus.onError((_, error) => resolve(error)));
   bus.publish('client', 'forbidden', Buffer.from('x'));
   t.is((await told).code, 'DENIED');
@@ -221,7 +226,7 @@ test('an nkey user connects with its seed and subscribes only to its own inbox, 
   const options = { servers: [server.url], name: 'test' };
   const nkeySeedFile = seedOf('own', `# a remark\n${seed}\r\n`);
   const bus = await connectNats({ ...options, nkeySeedFile, inboxPrefix: '_INBOX.mine' }, ['client']);
-  buses.push(bus);
+  closeAtEnd(t, bus);
   const inbox = bus.newInbox();
   t.regex(inbox, /^_INBOX\.mine\.[A-Za-z0-9]+$/);
   const { until } = collect(bus, `${inbox}.*`);
@@ -304,7 +309,7 @@ test('an empty subject is refused, and a string payload is sent as UTF-8', async
 
 test('what a process publishes just before it exits is sent', async (t) => {
   const bus = await connect();
-  const { seen, until } = collect(bus, 'last.*');
+  const { seen } = collect(bus, 'last.*');
   await bus.flush('client');
   const transport = new URL('../../src/protocol/transport/index.js', import.meta.url);
   const program = `const { connectNats } = await import('${transport}');
@@ -313,10 +318,7 @@ test('what a process publishes just before it exits is sent', async (t) => {
     await null;
     process.exit(0);`;
   await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program]);
-  // Another connection's round trip gives the server time to deliver.
-  await (await connect()).flush('client');
-  bus.publish('client', 'last.mark', Buffer.from(''));
-  await until(1);
+  await untilHolds('the message has arrived', () => seen.length > 0);
   t.is(seen[0]?.subject, 'last.words');
 });
 

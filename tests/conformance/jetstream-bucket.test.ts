@@ -41,8 +41,12 @@ test('keys, values and TTLs of a bucket are read, and deleted keys are not', asy
   for (let at = 0; at < 3000; at++) await requests.request(`$KV.sessions.k${at}`, bytes);
   await requests.request('$KV.sessions.a.b', Buffer.from('new'));
   await requests.request('$KV.sessions.gone', Buffer.from('x'));
-  bus.publish('client', '$KV.sessions.gone', Buffer.alloc(0), { headers: { 'KV-Operation': 'DEL' } });
-  await bus.flush('client');
+  // A flush would show only that the server has read the message. The acknowledgement shows that it is stored.
+  await new Promise((resolve) => {
+    const replyTo = bus.newInbox();
+    bus.subscribe('client', replyTo, resolve);
+    bus.publish('client', '$KV.sessions.gone', Buffer.alloc(0), { replyTo, headers: { 'KV-Operation': 'DEL' } });
+  });
   const entries = await read('sessions');
   const found = new Map(entries.map((entry) => [entry.key.toString(), entry]));
   t.is(entries.length, 3001);

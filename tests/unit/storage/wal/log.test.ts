@@ -6,6 +6,7 @@ import { type Entry, EntryType } from '../../../../src/raft/index.js';
 import { openWal, type Wal } from '../../../../src/storage/wal/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { SimpleDisk } from '../../../support/simple-disk.js';
+import { until } from '../../../support/until.js';
 import { committed, snapshotAt } from '../../../support/wal-calls.js';
 
 const shard = shardId(7);
@@ -148,8 +149,8 @@ test('a full disk makes commits wait, loses nothing, and heals', async (t) => {
     return committed(wal).finally(() => waiting--);
   });
   await sleep(50);
+  await until('the log reports the full disk', () => wal.isFull);
   t.true(waiting > 0);
-  t.true(wal.isFull);
   disk.createError = undefined;
   await Promise.all(commits);
   t.false(wal.isFull);

@@ -10,10 +10,11 @@ import { cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFi
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
+import { freePorts } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, kvdPath, type RunResult, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as inProcess } from '../support/kvctl.js';
-import { findNatsBinary, freePort } from '../support/nats-server.js';
+import { findNatsBinary } from '../support/nats-server.js';
 import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
@@ -24,10 +25,10 @@ const keys = join(root, 'keys');
 const running: ChildProcess[] = [];
 
 type Machine = { readonly name: string; readonly node: string; readonly port: number; readonly routePort: number };
-const machines: Machine[] = [];
-for (const at of [1, 2, 3]) {
-  machines.push({ name: `ring-${at}`, node: `n${at}`, port: await freePort(), routePort: await freePort() });
-}
+const ports = await freePorts(6);
+const machines = [1, 2, 3].map(
+  (at): Machine => ({ name: `ring-${at}`, node: `n${at}`, port: ports[at - 1] ?? 0, routePort: ports[at + 2] ?? 0 }),
+);
 
 const kvctl = (...args: string[]): Promise<RunResult> =>
   inProcess(['--state-dir', join(root, '.ringraft'), ...args], {
@@ -102,9 +103,11 @@ t.test('three machines with a nats-server and a node each go through a rolling u
   for (const { name } of machines) start(findNatsBinary(), ['-c', join(root, name, 'nats-server.conf')], name);
   const nodes = machines.map((machine) => startNode(machine));
   await mustRun('--timeout', '60s', 'node', 'ready', '--wait');
-  await mustRun('-b', 'orders', 'put', '1001', 'two chairs');
+  await mustRun('--timeout', '60s', '-b', 'orders', 'put', '1001', 'two chairs');
   const ownConfig = join(root, 'ring-1', 'ringraft', 'cluster.config.json');
-  t.equal(await mustRun('--config', ownConfig, 'node', 'ready', 'n1'), 'n1 is ready\n', 'with the rights of a node');
+  // A node is not ready while one of its shards changes its leader, as shards do after the start.
+  const readiness = await mustRun('--config', ownConfig, 'node', 'ready', 'n1', '--wait');
+  t.equal(readiness, 'n1 is ready\n', 'with the rights of a node');
 
   for (const [at, machine] of machines.entries()) {
     const node = nodes[at] as ChildProcess;
@@ -112,7 +115,7 @@ t.test('three machines with a nats-server and a node each go through a rolling u
     const [code] = await once(node, 'exit');
     t.equal(code, 0, `${machine.node} stops in good order`);
     t.equal((await kvctl('--timeout', '60s', 'node', 'ready', machine.node)).code, 1, 'it is away');
-    t.equal(await mustRun('-b', 'orders', 'get', '1001'), 'two chairs', 'the others serve');
+    t.equal(await mustRun('--timeout', '60s', '-b', 'orders', 'get', '1001'), 'two chairs', 'the others serve');
     startNode(machine);
     t.equal(await mustRun('--timeout', '60s', 'node', 'ready', machine.node, '--wait'), `${machine.node} is ready\n`);
   }

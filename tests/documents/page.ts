@@ -2,6 +2,9 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { newestFeatureLevel } from '../../src/base/index.js';
+import { connect } from '../../src/client/connection/index.js';
+import { areLeadersBalanced, missingOf } from '../../src/tools/health/index.js';
+import { localConfig, readState, serversOf, situationOf } from '../../src/tools/local-cluster/index.js';
 import { freePort } from '../support/nats-server.js';
 import { until } from '../support/until.js';
 import type { Command, Example, NamedFile, Program } from './blocks.js';
@@ -29,6 +32,21 @@ const shownPort = /\b8080\b/g;
 const startsCluster = /\bkvctl up\b/;
 /** Examples that match this get three nodes. The rest get one, which starts in a third of the processor time. */
 const needsReplicas = /\bkvctl (node|cluster|shard|ring)\b|leaderless/;
+
+/** A command that runs until Ctrl-C, which a page sends after some seconds. */
+const interrupted = /^timeout -s INT (\d+) (.*)$/;
+
+/** Puts off the interrupt until the command has printed as many lines as the page shows, for at most a minute more. */
+const withPatientInterrupt = (command: string, lines: number): string =>
+  command.replace(
+    interrupted,
+    (_, seconds: string, running: string) => `(
+      ${running} > .printed 2>&1 &
+      sleep ${seconds}
+      for _ in {1..600}; do [ "$(wc -l < .printed)" -ge ${lines} ] && break; sleep 0.1; done
+      kill -INT $!; wait; cat .printed
+    )`,
+  );
 
 /** The name has no spaces or slashes, because it is also the directory's. */
 export type Page = { readonly name: string; readonly examples: readonly Example[] };
@@ -84,8 +102,27 @@ export class PageRun {
     if (!printed.trimEnd().endsWith('exit code 0')) throw new Error(`${command}: ${printed}`);
   }
 
-  /** `kvctl up` returns once every shard has a leader. The feature level, which pages show and need, rises after that. */
+  /** Whether every replica knows its leader, and no leadership is about to be transferred. */
+  private async areLeadersSettled(): Promise<boolean> {
+    const state = readState(join(this.directory, '.ringraft'));
+    if (state === undefined) throw new Error('no cluster of this page runs');
+    const { cluster } = state;
+    const client = await connect({
+      config: localConfig(state),
+      servers: serversOf(state),
+      cluster,
+      timeoutMs: limitMs,
+    });
+    const situation = await situationOf(client, limitMs).finally(() => client.close());
+    return areLeadersBalanced(situation) && situation.nodes.every(({ id }) => missingOf(id, situation) === undefined);
+  }
+
+  /**
+   * `kvctl up` returns once every shard has a leader. After that, leaderships move to the preferred nodes, and the feature level, which
+   * pages show and need, rises.
+   */
   private async untilSettled(): Promise<void> {
+    await until('the leaders of the new cluster have settled', () => this.areLeadersSettled());
     const settled = new RegExp(`: healthy$.*^level +${newestFeatureLevel}$`, 'ms');
     await until('the new cluster is healthy and at its feature level', async () => {
       const printed = await this.shell.run('kvctl cluster status', limitMs);
@@ -108,10 +145,11 @@ export class PageRun {
     const command = this.withAddress(text)
       .replace(/\bnpx kvctl\b/g, 'kvctl')
       .replace(/\bnode ([\w-]+\.m?)ts\b/g, 'node $1js');
-    const output = await this.shell.run(command, limitMs);
+    const output = await this.shell.run(withPatientInterrupt(command, prints.length), limitMs);
     const printed = linesOf(output.replaceAll(this.directory, shownDirectory));
     const said = linesOf(prints.join('\n'));
     if (!isSameText(said, printed)) this.add(line, `$ ${text}`, said.join('\n'), printed.join('\n'));
+    else if (startsCluster.test(text)) await this.untilSettled();
   }
 
   private async runProgram(program: Program): Promise<void> {

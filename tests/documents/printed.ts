@@ -11,8 +11,11 @@ export const isSameLine = (said: string, printed: string): boolean => essence(sa
 
 export const linesOf = (text: string): readonly string[] => text.trimEnd().split('\n');
 
-/** A backup reports its progress only if it takes long, as on a slow machine. */
-const lateProgress = /^backup +\d+ % /;
+/**
+ * Progress lines that appear only if a command takes long, as on a slow machine: `backup` from `backup create`, and `waiting` from
+ * `up` and `node ready --wait`. Other commands always report their progress, so a page shows it or has `...` in its place.
+ */
+const lateProgress = /^(backup|waiting)( {2}|$)/;
 
 /** `...` stands for any lines, or none. */
 export const isSameText = (said: readonly string[], printed: readonly string[]): boolean =>

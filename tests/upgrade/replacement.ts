@@ -4,7 +4,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/direct/index.js';
-import { allShards, type NodeStatus } from '../../src/protocol/wire/index.js';
+import type { NodeStatus } from '../../src/protocol/wire/index.js';
+import { areLeadersBalanced } from '../../src/tools/health/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
@@ -41,6 +42,8 @@ export async function replaceNode(cluster: TestCluster, id: string, build: Build
   const code = await cluster.signal(id, 'SIGTERM');
   cluster.kvd = build.kvd;
   cluster.startNode(id);
+  // A manager that has not noticed the node's absence reports a healthy cluster before the new process runs.
+  await until(`${id} serves`, cluster, async () => (cluster.logOf(id).includes('"serving"') ? undefined : 'it starts'));
   await untilWell(cluster, build);
   return code;
 }
@@ -52,11 +55,8 @@ export const untilLeadersReturned = (cluster: TestCluster, client: RingraftClien
   until('every shard is led by its preferred node', cluster, async () => {
     const { map } = await client.map();
     const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
-    const away = allShards(map).filter(
-      ({ id, replicas }) =>
-        !statuses.some((status) => status.nodeId === replicas[0]?.nodeId && replicaOn(status, id)?.role === 'leader'),
-    );
-    return away.length === 0 ? undefined : `not shards ${away.map(({ id }) => id).join(', ')}`;
+    const nodes = statuses.map((status) => ({ id: status.nodeId, state: 'up', status }) as const);
+    return areLeadersBalanced({ map, nodes }) ? undefined : 'another node leads some';
   });
 
 /**

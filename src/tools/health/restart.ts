@@ -54,7 +54,7 @@ export type Needed = {
 };
 
 /** Returns the shards with a replica on the node. The system shard is included only if some node reports it. */
-function shardsOn(id: string, { map, nodes }: Situation): readonly MapShard[] {
+function shardsOn(id: string, { map, nodes }: Omit<Situation, 'view'>): readonly MapShard[] {
   const isTold = nodes.some((node) => replicaOf(node, map.system.id) !== undefined);
   return [...(isTold ? [map.system] : []), ...map.shards].filter(({ replicas }) =>
     replicas.some(({ nodeId }) => nodeId === id),
@@ -101,7 +101,7 @@ export function missingOf(id: string, situation: Situation): NotReadyReason | un
 }
 
 /** Whether every shard is led by its preferred node, as far as that node runs. Until then leaders are being transferred. */
-export function areLeadersBalanced(situation: Situation): boolean {
+export function areLeadersBalanced(situation: Omit<Situation, 'view'>): boolean {
   return situation.nodes.every(
     (node) =>
       node.state !== 'up' ||

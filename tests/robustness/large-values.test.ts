@@ -13,6 +13,7 @@ import { digestOf, largeBuckets, largeValue } from '../support/large-values.js';
 import { untilMirror } from '../support/mirror-status.js';
 import { freePort, startNatsServer } from '../support/nats-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
+import { refusalWithoutResend } from '../support/resent-writes.js';
 import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
@@ -142,7 +143,12 @@ t.test('a node at a server with a lower max_payload replicates large values, but
 
   cluster.startNode(preferred, ['--nats', low.url]);
   await cluster.untilLed(({ leaders }) => leaders[0] === preferred);
-  await t.rejects(client.put('ordered', 'other', value), tooLarge);
+  const put = () =>
+    client.put('ordered', 'other', value).then(
+      () => undefined,
+      (error) => error,
+    );
+  t.match(await refusalWithoutResend(put), tooLarge);
   await t.rejects(client.get('ordered', 'k'), {
     ...tooLarge,
     message: /^the value has 1048576 bytes.* needs a max_payload/,

@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import type { Test } from 'tap';
 import { isRingraftError } from '../../../src/base/index.js';
 import type { RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
+import { refusalWithoutResend } from '../resent-writes.js';
 import { type Failure, hangTimeoutMs, type LimitedNode, type Request, type Response } from './node.js';
 import type { LimitRow } from './page.js';
 
@@ -52,7 +53,9 @@ export class Probe {
   /** Checks that the request, or the client call, is refused with this code and message, and changes nothing. */
   async refused(code: string, message: RegExp, attempt: Request | (() => Promise<unknown>)): Promise<void> {
     const before = await this.state();
-    const failure = typeof attempt === 'function' ? await failureOf(attempt) : (await this.node.ask(...attempt)).error;
+    const failure = await refusalWithoutResend(async () =>
+      typeof attempt === 'function' ? failureOf(attempt) : (await this.node.ask(...attempt)).error,
+    );
     this.checkRefusal(failure, code, message);
     this.t.equal(await this.state(), before, 'the refusal changed nothing');
   }

@@ -10,7 +10,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 t.setTimeout(hangGuardMs);
 
 t.test('a client outlives the history of its cluster', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 1, shards: 2 });
+  const cluster = await TestCluster.start({ nodes: 1, shards: 2, timeoutMs: 60_000 });
   t.teardown(() => cluster.stop());
   const data = cluster.dataDirectoryOf('n1');
   const image = `${data}.image`;

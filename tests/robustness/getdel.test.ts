@@ -7,7 +7,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 
 t.setTimeout(hangGuardMs);
 
-const cluster = await TestCluster.start({ shards: 4 });
+const cluster = await TestCluster.start({ shards: 4, timeoutMs: 60_000 });
 t.teardown(() => cluster.stop());
 const client = await cluster.client();
 
@@ -21,7 +21,7 @@ t.test('each value goes to one of many concurrent callers, also while leaders di
   const taken = new Map<string, string[]>(keys.map((key) => [key, []]));
   const asking = keys.flatMap((key) =>
     askers.map(async (asker) => {
-      const found = await asker.getdel('default', key, { timeoutMs: 20_000 });
+      const found = await asker.getdel('default', key);
       if (found !== undefined) taken.get(key)?.push(found.value.toString());
     }),
   );

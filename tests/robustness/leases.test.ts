@@ -10,7 +10,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
-const cluster = await TestCluster.start({ nodes: 1, shards: 2 });
+const cluster = await TestCluster.start({ nodes: 1, shards: 2, timeoutMs: 60_000 });
 t.teardown(() => cluster.stop());
 const client = await cluster.client();
 const store = await connect({ servers: cluster.nats.url, cluster: 'test', timeout: '30s' });

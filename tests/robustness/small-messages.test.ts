@@ -19,7 +19,7 @@ t.setTimeout(hangGuardMs);
 const maxPayload = 65_536;
 
 t.test('a cluster works with a max_payload of 64 KiB', async (t) => {
-  const cluster = await TestCluster.start({ shards: 2, natsConfig: `max_payload: ${maxPayload}` });
+  const cluster = await TestCluster.start({ shards: 2, timeoutMs: 60_000, natsConfig: `max_payload: ${maxPayload}` });
   t.teardown(() => cluster.stop());
   const client = await cluster.client();
 

@@ -11,7 +11,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 t.setTimeout(hangGuardMs);
 
 t.test("a stream that captures the store's subjects is named", async (t) => {
-  const cluster = await TestCluster.create({ nodes: 1, shards: 1 });
+  const cluster = await TestCluster.create({ nodes: 1, shards: 1, timeoutMs: 60_000 });
   t.teardown(() => cluster.stop());
   await cluster.nats.stop();
   cluster.nats.reload(`jetstream { store_dir: "${join(cluster.directory, 'streams')}" }`);

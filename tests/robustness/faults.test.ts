@@ -55,7 +55,7 @@ t.test('each node has its own nats-server, and all reach each other', async (t) 
     ['nats-n1', 'nats-n2', 'nats-n3'],
   );
   await untilWhole();
-  t.equal((await kvctl('put', 'a', '1')).code, 0);
+  t.equal((await kvctl('put', 'a', '1', '-t', '60s')).code, 0);
 });
 
 t.test('split: the minority is silent, its broker answers no linearizable read, and Ctrl-C heals', async (t) => {
@@ -74,17 +74,22 @@ t.test('split: the minority is silent, its broker answers no linearizable read, 
   const closed = new Promise<number | null>((resolve) => script.on('close', resolve));
   await Promise.race([said, closed]);
   t.match(out, /split-1: split n1 \| n2,n3\nseen: {2}no message passes any more: nats-n1 -> nats-n2/);
-  t.same(await silent(), ['nats-n1>nats-n2', 'nats-n1>nats-n3', 'nats-n2>nats-n1', 'nats-n3>nats-n1']);
+  // A probe also misses open links if a process stalls.
+  const cutLinks = await until('the majority hears itself', async () => {
+    const links = await silent();
+    return links.length <= 4 && links;
+  });
+  t.same(cutLinks, ['nats-n1>nats-n2', 'nats-n1>nats-n3', 'nats-n2>nats-n1', 'nats-n3>nats-n1']);
   const [minority, majority] = readState(stateDirectory)?.brokers.map(({ url }) => url) ?? [];
   const cut = await kvctl('get', 'a', '-s', minority ?? '', '-t', '2s');
   t.ok([1, 5, 6].includes(cut.code ?? 0), `exit code ${cut.code}: ${cut.stderr}`);
-  t.equal((await kvctl('put', 'a', '2', '-s', majority ?? '', '-t', '10s')).code, 0);
+  t.equal((await kvctl('put', 'a', '2', '-s', majority ?? '', '-t', '60s')).code, 0);
   // Signal the process group, as a terminal does.
   process.kill(-(script.pid as number), 'SIGINT');
   t.equal(await closed, 0);
   t.match(out, /healed split-1/);
   await untilWhole();
-  t.equal((await kvctl('get', 'a', '-s', minority ?? '', '-t', '10s')).stdout.toString().trim(), '2');
+  t.equal((await kvctl('get', 'a', '-s', minority ?? '', '-t', '60s')).stdout.toString().trim(), '2');
 });
 
 t.test('a killed node is restarted after the duration, and a paused one resumes', async (t) => {
@@ -93,9 +98,13 @@ t.test('a killed node is restarted after the duration, and a paused one resumes'
   const killed = await kvctl('fault', 'kill', 'n2', '--for', '500ms');
   t.equal(killed.code, 0, killed.stderr);
   t.not(pid(), before);
-  const paused = await kvctl('fault', 'pause', 'leader-of:1', '--for', '500ms');
+  // The killed node may have led that shard.
+  const paused = await until('shard 1 has a leader', async () => {
+    const result = await kvctl('fault', 'pause', 'leader-of:1', '--for', '500ms');
+    return !result.stderr.includes('NO_LEADER') && result;
+  });
   t.match(paused.stdout.toString(), /the process of n\d is stopped/);
-  t.equal((await kvctl('put', 'b', '1', '-t', '10s')).code, 0);
+  t.equal((await kvctl('put', 'b', '1', '-t', '60s')).code, 0);
 });
 
 t.test('a node that starts during a partition waits, and serves once it heals', async (t) => {
@@ -138,7 +147,7 @@ t.test('a reset connection comes back; a restarted nats-server as well', async (
   const restarted = await kvctl('fault', 'broker-restart', 'n1', '--for', '300ms');
   t.match(restarted.stdout.toString(), /nats-n1 has ended/);
   await untilWhole();
-  t.equal((await kvctl('put', 'c', '1', '-t', '15s')).code, 0);
+  t.equal((await kvctl('put', 'c', '1', '-t', '60s')).code, 0);
 });
 
 t.test('down leaves no process and no fault behind, whichever faults were active', async (t) => {

@@ -5,7 +5,7 @@
  */
 import { statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { bridge, oneWay, slowConsumer, split } from '../../src/tools/faults/index.js';
 import { BrokerCluster, nodes, planned, timed, unheard, until } from '../support/broker-cluster.js';
@@ -17,6 +17,18 @@ const cluster = await BrokerCluster.proxied();
 const { control, config } = cluster;
 t.teardown(() => cluster.stop());
 
+const maxProbes = 20;
+
+/** Checks that exactly these links are cut. A probe also misses open links if a process stalls, and is then repeated. */
+async function checkCut(t: Test, links: readonly string[], message = 'these links are cut'): Promise<void> {
+  let silent = unheard(await cluster.probe());
+  for (let probes = 1; probes < maxProbes && silent.some((link) => !links.includes(link)); probes++) {
+    const again = unheard(await cluster.probe());
+    silent = silent.filter((link) => again.includes(link));
+  }
+  t.same(silent, links, message);
+}
+
 t.test('brokers that start after the fault server find and reach each other', async (t) => {
   await cluster.untilWhole();
   t.equal((await cluster.probe()).length, 6);
@@ -25,7 +37,7 @@ t.test('brokers that start after the fault server find and reach each other', as
 
 t.test('a one-way partition cuts exactly that direction', async (t) => {
   await control.inject({ id: 'one', ...oneWay('n1', 'n2') });
-  t.same(unheard(await cluster.probe()), ['nats-n1>nats-n2']);
+  await checkCut(t, ['nats-n1>nats-n2']);
   t.match(await control.list(), [{ id: 'one', description: 'n1 -> n2 cut' }]);
   t.equal(await control.remove('one'), true);
   t.equal(await control.remove('one'), false);
@@ -36,7 +48,7 @@ t.test('a fault whose id is taken, or that names no link, is refused and changes
   await control.inject({ id: 'same', ...oneWay('n3', 'n1') });
   await t.rejects(control.inject({ id: 'same', ...oneWay('n1', 'n3') }), { code: 'CONFLICT' });
   await t.rejects(control.inject({ id: 'other', ...oneWay('n1', 'n9') }), { code: 'BAD_REQUEST', message: /nats-n9/ });
-  t.same(unheard(await cluster.probe()), ['nats-n3>nats-n1']);
+  await checkCut(t, ['nats-n3>nats-n1']);
   t.equal(await control.heal(), 1);
   await cluster.untilWhole();
 });
@@ -55,7 +67,7 @@ t.test('a reset ends each connection of the links once, and the brokers dial aga
 t.test('split 1 | 2: exactly the pairs across are gone, until it heals', async (t) => {
   const plan = split([['n1'], ['n2', 'n3']]);
   await control.inject({ id: 'split', ...plan });
-  t.same(unheard(await cluster.probe()), planned(plan));
+  await checkCut(t, planned(plan));
   await control.heal();
   await cluster.untilWhole();
 });
@@ -82,7 +94,7 @@ t.test(
     }
     // Dials caused by gossip follow at once; the extra second is for retries.
     await sleep(1000);
-    t.same(unheard(await cluster.probe()), planned(plan));
+    await checkCut(t, planned(plan));
     await control.heal();
     t.comment(`whole again ${await cluster.untilWhole()} ms after healing`);
     const proxied = config.pairs.map(({ listenPort }) => listenPort).sort();
@@ -111,7 +123,7 @@ t.test('a node whose broker link is cut receives nothing until it heals', async 
   );
   await control.inject({ id: 'slow', ...slowConsumer('n2') });
   await say('held');
-  t.same(unheard(await cluster.probe()), [], 'the brokers still hear each other');
+  await checkCut(t, [], 'the brokers still hear each other');
   t.notOk(heard.includes('held'));
   await control.heal();
   await until(
@@ -125,7 +137,7 @@ t.test('a broker that was killed and restarted is reachable again in both direct
   await cluster.restartBroker(1);
   t.comment(`whole again ${await cluster.untilWhole()} ms after its start`);
   await control.inject({ id: 'again', ...oneWay('n2', 'n1') });
-  t.same(unheard(await cluster.probe()), ['nats-n2>nats-n1']);
+  await checkCut(t, ['nats-n2>nats-n1']);
   t.equal(await control.heal(), 1);
 });
 

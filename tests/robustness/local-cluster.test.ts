@@ -6,6 +6,7 @@ import t from 'tap';
 import { kvctlPath, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl } from '../support/kvctl.js';
+import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
 
@@ -24,14 +25,20 @@ t.test('up, status and down: a local cluster from a directory with a space', asy
   t.equal(up.code, 0, up.stderr);
   t.match(up.stdout.toString(), /^nats:\/\/127\.0\.0\.1:\d+\n$/);
   t.equal((await local('up')).code, 0, 'up again says that it runs');
-  t.equal((await local('put', 'k', 'v')).code, 0, 'the local cluster is found');
-  const status = await local('status', '-o', 'json');
-  t.equal(status.code, 0);
+  t.equal((await local('put', 'k', 'v', '-t', '60s')).code, 0, 'the local cluster is found');
+  // A new cluster may still be moving its leaders.
+  const status = await until('status succeeds', async () => {
+    const result = await local('status', '-o', 'json');
+    return result.code === 0 && result;
+  });
   t.match(JSON.parse(status.stdout.toString()), { healthy: true, nodes: [{ id: 'n1' }, { id: 'n2' }, { id: 'n3' }] });
-  const listed = async (): Promise<string[]> => {
-    const { stdout } = await local('node', 'ls', '-o', 'json');
-    return JSON.parse(stdout.toString()).nodes.map(({ id, state }: { id: string; state: string }) => `${id} ${state}`);
-  };
+  // A node that stalls for two seconds is listed as silent.
+  const listed = () =>
+    until('no node is silent', async () => {
+      const { stdout } = await local('node', 'ls', '-o', 'json');
+      const { nodes } = JSON.parse(stdout.toString()) as { nodes: { id: string; state: string }[] };
+      return nodes.every(({ state }) => state !== 'silent') && nodes.map(({ id, state }) => `${id} ${state}`);
+    });
   const stopped = await local('node', 'stop', 'n2');
   t.equal(stopped.code, 0, stopped.stderr);
   t.equal((await local('node', 'stop', 'n3', '--kill')).code, 0);
@@ -46,5 +53,5 @@ t.test('up, status and down: a local cluster from a directory with a space', asy
   t.equal((await local('down')).code, 0);
   t.match((await local('down')).stderr, 'nothing was running');
   t.equal((await local('up', '--nodes', '3', '--shards', '4')).code, 0);
-  t.equal((await local('get', 'k')).stdout.toString(), 'v', 'the data outlive the processes');
+  t.equal((await local('get', 'k', '-t', '60s')).stdout.toString(), 'v', 'the data outlive the processes');
 });

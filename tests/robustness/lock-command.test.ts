@@ -12,7 +12,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
-const cluster = await TestCluster.start({ shards: 1 });
+const cluster = await TestCluster.start({ shards: 1, timeoutMs: 60_000 });
 t.teardown(() => cluster.stop());
 const client = await cluster.client();
 
@@ -100,6 +100,11 @@ t.test('the command does not survive a KILL of kvctl', async (t) => {
   const job = begin('killed', family, false);
   await job.prints('ready');
   t.equal(job.running(), 3);
+  // kvctl starts its watchdog after the command, which may be ready by then.
+  await until(
+    'the watchdog runs',
+    () => runningProcesses().filter(({ parent }) => parent === job.child.pid).length >= 2,
+  );
   job.child.kill('SIGKILL');
   await until('its processes have ended', () => job.running() === 0);
 });

@@ -118,8 +118,9 @@ t.test('a full disk affects no other node; with free space again the node catche
   await test.inflict('n3', { disk: { full: true } });
   await test.writeUntil(async () => (await test.seen('n3')).refusedWrites >= 3);
   t.ok((await test.seen('n3')).refusedWrites >= 3, 'it was refused new segments, again and again');
-  const wal = (await test.client.nodeStatus('n3')).wal;
-  t.ok(wal.isFull, 'and waits for room');
+  // The log does not count as full during each retry.
+  const isFull = async (): Promise<boolean> => (await test.client.nodeStatus('n3')).wal.isFull;
+  await t.resolves(until('the log of n3 is full', isFull), 'and waits for room');
   t.strictSame(await test.wrong(), [], 'every acknowledged write is read while it lasts');
   t.strictSame(test.running, ['n1', 'n2', 'n3']);
 

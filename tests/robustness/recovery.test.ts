@@ -25,7 +25,8 @@ const keys = Array.from({ length: 60 }, (_, at) => `key-${at}`).sort();
 await cluster.output('bucket', 'create', 'carts', '--mode', 'leaderless');
 for (const key of keys) {
   await client.put('default', key, key);
-  await client.put('carts', key, key, { writeQuorum: 3, strict: true });
+  // A replica that is slow for a moment counts as down.
+  await until(`all replicas have ${key}`, () => client.put('carts', key, key, { writeQuorum: 3, strict: true }));
 }
 await until('every replica has every entry', async () => {
   const replicas = (await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)))).flatMap((s) => s.shards);
@@ -78,7 +79,12 @@ await t.test('the survivors serve their keys, and a range without a survivor sta
   for (const bucket of ['default', 'carts'])
     for (const key of left) t.equal((await client.get(bucket, key))?.value.toString(), key);
   for (const key of left) await client.put('carts', key, 'written with fewer replicas than its quorum');
-  t.match(await cluster.kvctl(['get', lostKey, '--timeout', '3s']), { code: 5, stderr: 'survived the recovery' });
+  // The error gives the reason only if a node has answered the last attempt before the timeout.
+  const unavailable = await until('kvctl says why the key is unavailable', async () => {
+    const result = await cluster.kvctl(['get', lostKey, '--timeout', '3s']);
+    return (result.code === 0 || result.stderr.includes('survived the recovery')) && result;
+  });
+  t.match(unavailable, { code: 5, stderr: 'survived the recovery' });
   for (const command of [['status'], ['cluster', 'status']]) {
     const status = await cluster.kvctl(command);
     t.equal(status.code, 1);
@@ -93,7 +99,7 @@ await t.test('with --empty that range takes writes', async (t) => {
 });
 
 await t.test('locks are held back until they are released', async (t) => {
-  const held = await cluster.kvctl(['lock', 'job', '--wait', '1s', '--timeout', '1s', '--', 'true']);
+  const held = await cluster.kvctl(['lock', 'job', '--wait', '1s', '--', 'true']);
   t.not(held.code, 0);
   t.match(held.stderr, '--release-locks');
   t.equal((await recover('--release-locks')).code, 0);

@@ -31,7 +31,8 @@ await cluster.output('backup', 'create', usual);
 await Promise.all(
   keys.flatMap((key) => [
     client.put('users', key, valueFor(key)),
-    client.put('carts', key, key, { writeQuorum: 3, strict: true }),
+    // A replica that is slow for a moment counts as down.
+    until(`all replicas have ${key}`, () => client.put('carts', key, key, { writeQuorum: 3, strict: true })),
   ]),
 );
 const untilApplied = () =>

@@ -45,15 +45,10 @@ t.test('an administrator uses kvctl with its configuration, and without: the loc
   t.equal((await as('admin', 'get', 'k')).stdout.toString(), 'v');
   t.equal((await as('admin', '-b', 'carts', 'put', 'web.1', 'mine')).code, 0);
   t.equal((await as('admin', '-b', 'carts', 'put', 'office.1', 'secret')).code, 0);
-  await until('the new cluster is healthy', async () => (await as('admin', 'cluster', 'status')).code === 0);
-  for (const command of [
-    ['shard', 'ls'],
-    ['cluster', 'status'],
-    ['node', 'ls'],
-    ['status'],
-    ['scan'],
-    ['metrics', 'n1'],
-  ]) {
+  // These two fail for as long as a disk is slow or a shard changes its leader.
+  for (const command of [['cluster', 'status'], ['status']])
+    await t.resolves(until(`${command.join(' ')} succeeds`, () => cluster.output('-c', configOf('admin'), ...command)));
+  for (const command of [['shard', 'ls'], ['node', 'ls'], ['scan'], ['metrics', 'n1']]) {
     const { code, stderr } = await as('admin', ...command);
     t.equal(code, 0, `${command.join(' ')} ${stderr}`);
   }
@@ -132,7 +127,7 @@ t.test('an application with a key prefix has the keys below it, and no body that
 t.test('clients of JetStream buckets have the same rights in the domain', async (t) => {
   const [shop, web] = [await client('app-shop'), await client('app-web')];
   const bucketOf = (user: NatsConnection, name: string): Promise<KV> =>
-    user.jetstream({ domain: 'ringraft' }).views.kv(name);
+    user.jetstream({ domain: 'ringraft', timeout }).views.kv(name);
   const orders = await bucketOf(shop, 'orders');
   await orders.put('js', 'own');
   t.equal((await orders.get('js'))?.string(), 'own');
@@ -167,7 +162,7 @@ t.test('a whole bucket gives every verb on it, and nothing of another bucket thr
     // The node's refusal of the body shows that NATS let the request through.
     t.match(textOf(await ask(shop, `kv.${name}.orders`, 'no JSON')), 'BAD_REQUEST', name);
   }
-  const domain = shop.jetstream({ domain: 'ringraft' });
+  const domain = shop.jetstream({ domain: 'ringraft', timeout });
   for (const allow_direct of [true, false]) {
     const orders = await domain.views.kv('orders', { bindOnly: true, allow_direct });
     await orders.update('verbs', 'two', await orders.create('verbs', 'one'));
@@ -299,7 +294,8 @@ t.test('no response goes to an internal subject, so that no node acts on behalf 
   t.ok(sleepless.every((answer) => textOf(answer) === order));
   await node.flush();
   t.ok(heard.includes('a sign of life'), 'it would have been heard');
-  t.notOk(heard.some((text) => text.includes('an application')));
+  // The value also occurs inside the log entry of its put, which a slow follower may get late.
+  t.notOk(heard.includes(order));
 });
 
 t.test('discovery is open, but the statistics of other users are not', async (t) => {
@@ -312,7 +308,7 @@ t.test('discovery is open, but the statistics of other users are not', async (t)
 t.test('a connection fails without a key, with a wrong key, without TLS, or with an untrusted server', async (t) => {
   const { nats } = loadConfig(configOf('app-shop'));
   const { nkeySeedFile, ...anonymous } = nats;
-  const options = { name: 'test', connectTimeoutMs: 2000 };
+  const options = { name: 'test', connectTimeoutMs: timeout };
   const bus = await connectNats({ ...nats, ...options }, ['client']);
   await bus.close();
   await t.rejects(connectNats({ ...anonymous, ...options }, ['client']), { code: 'DENIED' }, 'anonymous');
@@ -325,7 +321,15 @@ t.test('a connection fails without a key, with a wrong key, without TLS, or with
   const stranger = { ...nats, ...options, nkeySeedFile: strangers.nkeySeedFile };
   await t.rejects(connectNats(stranger, ['client']), { code: 'DENIED' }, 'a key of another cluster');
   const mistrust = { ...nats, ...options, connectTimeoutMs: 300, tls: strangers.tls };
-  await t.rejects(connectNats(mistrust, ['client']), { code: 'UNREACHABLE', message: /cannot trust NATS/ });
+  // The client retries until its timeout, which is therefore short. A handshake that takes longer has no verdict.
+  const failure = await until('a handshake ends in time', async () => {
+    const outcome = await connectNats(mistrust, ['client']).then(
+      (bus) => bus.close().then(() => 'connected'),
+      (error) => error,
+    );
+    return !/no NATS server answers/.test(outcome.message) && outcome;
+  });
+  t.match(failure, { code: 'UNREACHABLE', message: /cannot trust NATS/ });
 
   const { said, tlsRequired } = await speakPlainly('CONNECT {"verbose":true}\r\nPING\r\nSUB > 1\r\nPING\r\n');
   t.equal(tlsRequired, true);

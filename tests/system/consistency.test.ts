@@ -85,8 +85,10 @@ t.test(
   async (t) => {
     const client = await cluster.client(5000);
     t.teardown(() => client.close());
-    for (let at = 0; at < 20; at++) await client.put(bucket, `key-${at}`, `${at}`);
-    const quorum = await client.lookUp(bucket, 'key-3', { consistency: 'quorum' });
+    // The short timeout is for the calls that must fail. These two meet a node that is restarting.
+    const patient = { timeoutMs: 60_000 };
+    for (let at = 0; at < 20; at++) await client.put(bucket, `key-${at}`, `${at}`, patient);
+    const quorum = await client.lookUp(bucket, 'key-3', { ...patient, consistency: 'quorum' });
     t.equal(quorum.consistency, 'quorum');
     t.equal(quorum.item?.value.toString(), '3');
     const appliedOf = async (id: string) => (await client.nodeStatus(id)).shards.find(({ shardId }) => shardId === 1);

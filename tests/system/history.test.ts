@@ -130,12 +130,15 @@ t.test('an expiry is a version, also when the next write comes first', async (t)
 });
 
 t.test('in a bucket with a TTL a key and its history eventually disappear', async (t) => {
-  await kvctl('bucket', 'create', 'brief', '--history', '5', '--ttl', '2s');
-  await client.put('brief', 'ended', 'a');
-  await client.put('brief', 'deleted', 'b');
-  await client.delete('brief', 'deleted');
-  t.same(await historyOf(client, 'brief', 'deleted'), ['b', 'del']);
-  await until('the value has expired', async () => (await historyOf(client, 'brief', 'ended'))?.at(-1) === 'expire');
+  // The history is read in the bucket with the long TTL, because it may be gone from the other before a read arrives.
+  for (const [name, ttl] of Object.entries({ brief: '2s', lasting: '1h' })) {
+    await kvctl('bucket', 'create', name, '--history', '5', '--ttl', ttl);
+    await client.put(name, 'ended', 'a', name === 'lasting' ? { ttlMs: 50 } : {});
+    await client.put(name, 'deleted', 'b');
+    await client.delete(name, 'deleted');
+  }
+  t.same(await historyOf(client, 'lasting', 'deleted'), ['b', 'del']);
+  await until('the value has expired', async () => (await historyOf(client, 'lasting', 'ended'))?.at(-1) === 'expire');
   for (const key of ['deleted', 'ended'])
     await until(`${key} is gone`, async () => (await client.history('brief', key)) === undefined);
   t.pass('both are gone');

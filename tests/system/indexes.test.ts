@@ -13,7 +13,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
-const cluster = await TestCluster.start({ shards: 5 });
+const cluster = await TestCluster.start({ shards: 5, timeoutMs: 60_000 });
 t.teardown(() => cluster.stop());
 const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '30s' });
 t.teardown(() => store.close());

@@ -34,14 +34,18 @@ mappings { "$KV.orders.>": "$JS.ringraft.API.$KV.orders.>" }
 let cluster: TestCluster;
 let nats: NatsConnection;
 let js: JetStreamClient;
+/** The client's own default for a request is one second, which a write exceeds during an election or on a busy disk. */
+const timeout = 60_000;
+const request = (subject: string, body = '') => nats.request(subject, body, { timeout });
 
 t.before(async () => {
   cluster = await TestCluster.start({
     natsConfig: natsConfig('main'),
     settings: { jetstreamDomain: 'ringraft', buckets },
   });
+  for (const id of cluster.nodeIds) await cluster.untilLogged(id, '"serving"');
   nats = await connect({ servers: cluster.nats.url });
-  js = nats.jetstream({ domain: 'ringraft' });
+  js = nats.jetstream({ domain: 'ringraft', timeout });
 });
 
 t.teardown(async () => {
@@ -99,10 +103,10 @@ for (const [how, allow_direct] of [
 t.test('a write through the domain is read on the public subjects, and the other way round', async (t) => {
   const kv = await js.views.kv('orders', { bindOnly: true });
   const revision = await kv.put('a.b', 'from JetStream');
-  const answer = await nats.request('kv.get.orders.a.b');
+  const answer = await request('kv.get.orders.a.b');
   t.equal(answer.string(), 'from JetStream');
   t.equal(answer.headers?.get('Kv-Revision'), String(revision));
-  await nats.request('kv.put.orders.a.b', 'from Ringraft');
+  await request('kv.put.orders.a.b', 'from Ringraft');
   t.equal((await kv.get('a.b'))?.string(), 'from Ringraft');
 });
 
@@ -134,7 +138,7 @@ t.test('only administrators create buckets: an existing one is opened, and any o
   t.equal((await failureOf(js.views.kv('carts'))).message.includes('leaderless'), true);
   const carts = await js.views.kv('carts', { bindOnly: true });
   t.match((await failureOf(carts.put('a', 'b'))).message, /bucket carts is leaderless/);
-  t.equal((await nats.request('kv.exists.carts.a')).string(), 'false', 'and nothing was written');
+  t.equal((await request('kv.exists.carts.a')).string(), 'false', 'and nothing was written');
 });
 
 t.test('a version is found if the request names its key, as in .NET', async (t) => {
@@ -143,7 +147,7 @@ t.test('a version is found if the request names its key, as in .NET', async (t) 
   await kv.put('versions', 'two');
   const get = async (seq: number) => {
     const query = JSON.stringify({ next_by_subj: '$KV.orders.versions', seq });
-    return (await nats.request('$JS.ringraft.API.STREAM.MSG.GET.KV_orders', query)).json<object>();
+    return (await request('$JS.ringraft.API.STREAM.MSG.GET.KV_orders', query)).json<object>();
   };
   t.match(await get(first), { message: { seq: first, data: Buffer.from('one').toString('base64') } });
   t.match(await get(first + 1000), { error: { err_code: 10037 } });
@@ -177,9 +181,7 @@ t.test('a refusal by the store carries its message, and nothing is written', asy
   ): Promise<{ error?: { description: string } }> => {
     const sent = makeHeaders();
     for (const [name, value] of Object.entries(headers)) sent.set(name, value);
-    return nats
-      .request(`$JS.ringraft.API.${subject}`, 'c', { headers: sent, timeout: 5000 })
-      .then((answer) => answer.json());
+    return nats.request(`$JS.ringraft.API.${subject}`, 'c', { headers: sent, timeout }).then((answer) => answer.json());
   };
   for (const [headers, sentence] of [
     [{ 'Nats-Expected-Last-Sequence': '7' }, /Nats-Expected-Last-Sequence means nothing/],
@@ -194,14 +196,14 @@ t.test('a refusal by the store carries its message, and nothing is written', asy
   t.match((await publish({}, '$O.short.a')).error?.description, /nothing else/);
   t.equal((await kv.get('a'))?.string(), 'b');
   t.match(await publish({ 'Nats-TTL': '1m30s' }), { stream: 'KV_short', domain: 'ringraft' });
-  const left = Number((await nats.request('kv.ttl.short.a')).string());
+  const left = Number((await request('kv.ttl.short.a')).string());
   t.ok(left > 60_000 && left <= 90_000, `${left} ms are left`);
-  const wrong = await nats.request('$JS.ringraft.API.STREAM.MSG.GET.KV_short', 'no JSON');
+  const wrong = await request('$JS.ringraft.API.STREAM.MSG.GET.KV_short', 'no JSON');
   t.match(wrong.json(), { error: { err_code: 10025 } });
 });
 
 t.test('JetStream on the same server serves only its own buckets', async (t) => {
-  const own = await nats.jetstream().views.kv('own');
+  const own = await nats.jetstream({ timeout }).views.kv('own');
   await own.put('a', 'in JetStream');
   t.equal((await own.get('a'))?.string(), 'in JetStream');
   t.match((await failureOf(js.views.kv('own'))).message, /there is no bucket own/);
@@ -211,9 +213,9 @@ t.test('JetStream on the same server serves only its own buckets', async (t) => 
 });
 
 t.test('clients that omit the domain from writes need a mapping in nats-server', async (t) => {
-  const answer = await nats.request('$KV.orders.mapped', 'as Python writes it');
+  const answer = await request('$KV.orders.mapped', 'as Python writes it');
   t.match(answer.json(), { stream: 'KV_orders', domain: 'ringraft' });
-  t.equal((await nats.request('kv.get.orders.mapped')).string(), 'as Python writes it');
+  t.equal((await request('kv.get.orders.mapped')).string(), 'as Python writes it');
 });
 
 t.test('a domain that nats-server itself has causes a warning', async (t) => {

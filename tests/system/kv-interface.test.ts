@@ -54,6 +54,7 @@ for (const [who, make] of Object.entries(makers)) {
 }
 
 const kvm = new Kvm(current);
+const timeout = 60_000;
 
 t.test('Kvm takes a JetStream client, a bucket may have capitals, and purgeDeletes has nothing to do', async (t) => {
   for (const js of [old.jetstream(), jetstream(current)]) {
@@ -82,7 +83,7 @@ t.test('a bucket is created with the requested settings, opened if it exists, li
 });
 
 t.test('a listing can have more buckets than the nodes admit concurrent counts', async (t) => {
-  const many = await Promise.all(Array.from({ length: 16 }, (_, at) => kvm.create(`many-${at}`)));
+  const many = await Promise.all(Array.from({ length: 16 }, (_, at) => kvm.create(`many-${at}`, { timeout })));
   const listed = await kvm.list().next();
   t.equal(listed.filter(({ bucket }) => bucket.startsWith('many-')).length, many.length);
   await Promise.all(many.map((kv) => kv.destroy()));
@@ -118,7 +119,7 @@ t.test('several filters are one request', async (t) => {
 });
 
 t.test('a watch resumes when servers and nodes come back', async (t) => {
-  const kv = await kvm.open('default');
+  const kv = await kvm.open('default', { timeout });
   let isInitialized = false;
   const watch = await kv.watch({ key: 'c.>', initializedFn: () => (isInitialized = true) });
   const changes = watch[Symbol.asyncIterator]();
@@ -129,6 +130,8 @@ t.test('a watch resumes when servers and nodes come back', async (t) => {
   const second = changes.next();
   for (const id of cluster.nodeIds) await cluster.signal(id, 'SIGKILL');
   for (const id of cluster.nodeIds) cluster.startNode(id);
+  // Shards can have leaders before any node serves the NATS API.
+  for (const id of cluster.nodeIds) await cluster.untilLogged(id, '"serving"');
   await cluster.untilLed();
   await kv.delete('c.1');
   t.match((await second).value, { key: 'c.1', operation: 'DEL' });

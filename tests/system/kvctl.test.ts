@@ -17,7 +17,7 @@ import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
 
-const cluster = await TestCluster.start({ shards: 4 });
+const cluster = await TestCluster.start({ shards: 4, timeoutMs: 60_000 });
 t.teardown(() => cluster.stop());
 
 t.test('one command handles several keys, or all keys with a prefix', async (t) => {
@@ -129,7 +129,12 @@ t.test('bash completes commands, and names that the cluster knows', async (t) =>
     // The login shell is a different one.
     ...{ KVCTL_CONFIG: cluster.configPath, SHELL: '/bin/zsh' },
   };
-  const replies = (await promisify(execFile)('bash', ['--norc', '-c', script, 'bash', ...lines], { env })).stdout;
+  // A completion offers no names if the cluster takes over a second to respond.
+  const replies = await until('the cluster has responded in time', async () => {
+    const { stdout } = await promisify(execFile)('bash', ['--norc', '-c', script, 'bash', ...lines], { env });
+    if (stdout.split('\n').slice(1, 3).includes('')) throw new Error(stdout);
+    return stdout;
+  });
   t.equal(replies, 'drain\nn1 n2 n3\ndefault\n\n');
 });
 
@@ -178,7 +183,13 @@ t.test(
 t.test('bench reports what it measured, and what changed since', async (t) => {
   const common = ['-N', '200', '-S', '1', '--warmup', '0.2'];
   const closed = ['bench', '--op', 'mixed', '-C', '16', ...common, '-o', 'json'];
-  const { code, stdout } = await cluster.kvctl(closed);
+  // An election or a stalled process can take the whole second that is measured.
+  const measured = (args: readonly string[]) =>
+    until('an operation ends within the measured second', async () => {
+      const run = await cluster.kvctl(args);
+      return !/^ {2}"ok": 0,$/m.test(run.stdout.toString()) && run;
+    });
+  const { code, stdout } = await measured(closed);
   t.equal(code, 0);
   const result = JSON.parse(stdout.toString());
   t.ok(result.ok > 0);
@@ -187,7 +198,7 @@ t.test('bench reports what it measured, and what changed since', async (t) => {
 
   const path = join(cluster.directory, 'before.json');
   writeFileSync(path, stdout);
-  const open = await cluster.kvctl(['bench', '--rate', '50', ...common, '--compare-to', path, '-o', 'json']);
+  const open = await measured(['bench', '--rate', '50', ...common, '--compare-to', path, '-o', 'json']);
   t.equal(open.code, 0, open.stderr);
   t.match(open.stderr, 'warning: not the same: loop was closed, now open');
   const { rate, ok, failed, unknown, setting, intervals, change } = JSON.parse(open.stdout.toString());
@@ -279,10 +290,16 @@ t.test('shard ls, info, transfer-leader and node ls are accurate, with a node do
   const moved = await jsonOf('shard', 'transfer-leader', '3', '--to', other, '-t', '10s');
   t.match(moved, { shard: 3, leader: other });
   t.ok(moved.tookMs >= 0);
-  const { leader: manager } = await jsonOf('shard', 'info', '0');
+  const manager = await until('the system shard has a leader', async () => (await jsonOf('shard', 'info', '0')).leader);
   const next = cluster.nodeIds.find((id) => id !== manager) as string;
   t.match(await jsonOf('shard', 'transfer-leader', '0', '--to', next, '-t', '10s'), { leader: next, from: manager });
-  const { nodes } = await jsonOf('shard', 'info', '3');
+  // A node that takes over two seconds to respond is shown as silent, with nothing else about it.
+  const withoutSilence = (...args: string[]) =>
+    until('no node is silent', async () => {
+      const shown = await jsonOf(...args);
+      return shown.nodes.every(({ state }: { state: string }) => state !== 'silent') && shown;
+    });
+  const { nodes } = await withoutSilence('shard', 'info', '3');
   t.strictSame(
     nodes.map(({ state, replica }: { state: string; replica: { detail: { voters: number[] } } }) => [
       state,
@@ -298,11 +315,13 @@ t.test('shard ls, info, transfer-leader and node ls are accurate, with a node do
   }
   t.equal((await cluster.kvctl(['shard', 'transfer-leader', '3'])).code, 2);
 
-  const all = await jsonOf('node', 'ls');
+  const all = await withoutSilence('node', 'ls');
   t.match(all, { nodes: cluster.nodeIds.map((id) => ({ id, state: 'up', replicas: 5 })) });
   t.ok(all.nodes.every(({ heardBy }: { heardBy: unknown[] }) => heardBy.length === 2));
   await cluster.signal('n3', 'SIGKILL');
-  t.match(await jsonOf('node', 'ls'), { nodes: [{ state: 'up' }, { state: 'up' }, { id: 'n3', state: 'down' }] });
+  t.match(await withoutSilence('node', 'ls'), {
+    nodes: [{ state: 'up' }, { state: 'up' }, { id: 'n3', state: 'down' }],
+  });
   t.match((await cluster.kvctl(['shard', 'info', '3'])).stdout.toString(), 'warning: n3 is down');
   const gone = await cluster.kvctl(['shard', 'transfer-leader', '3', '--to', 'n3']);
   t.equal(gone.code, 1, 'who is not there cannot lead');

@@ -174,10 +174,19 @@ t.test('backups, exports and mirrors carry the values to another cluster', async
 });
 
 t.test('a node without data gets the values in snapshots', async (t) => {
+  const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
+  const earlier = statuses.flatMap(({ shards }) => shards);
   await cluster.signal('n3', 'SIGTERM');
   rmSync(cluster.dataDirectoryOf('n3'), { recursive: true });
   cluster.startNode('n3');
   await until('n3 has two snapshots', () => cluster.logOf('n3').split('"msg":"installed a snapshot"').length > 2);
+  // One of the two may be that of the system shard.
+  await until('n3 has caught up in every shard', async () => {
+    const { shards } = await client.nodeStatus('n3');
+    return earlier.every(({ shardId, commitIndex }) =>
+      shards.some((own) => own.shardId === shardId && own.appliedIndex >= commitIndex),
+    );
+  });
   for (const id of ['n1', 'n2']) await cluster.signal(id, 'SIGKILL');
   for (const name of names)
     t.equal(digestOf((await client.get(name, 'sdk', { consistency: 'one' }))?.value), one, name);

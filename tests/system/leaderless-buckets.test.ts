@@ -14,8 +14,8 @@ import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
 
-const cluster = await TestCluster.start({ shards: 4 });
-const store = await connect({ servers: cluster.nats.url });
+const cluster = await TestCluster.start({ shards: 4, timeoutMs: 60_000 });
+const store = await connect({ servers: cluster.nats.url, timeout: '60s' });
 t.teardown(async () => {
   await store.close();
   await cluster.stop();

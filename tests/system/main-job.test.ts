@@ -42,9 +42,9 @@ async function untilWritten({ acknowledged }: Journal, count: number): Promise<v
 
 t.setTimeout(hangGuardMs);
 
-const cluster = await TestCluster.start();
+const cluster = await TestCluster.start({ timeoutMs: 60_000 });
 t.teardown(() => cluster.stop());
-const client = await cluster.client(60_000);
+const client = await cluster.client();
 
 t.test('operations respond as documented', async (t) => {
   t.equal(await client.get('default', 'nothing'), undefined, 'a missing key is undefined');
@@ -133,6 +133,8 @@ t.test('SIGTERM hands leadership over: no operation fails', async (t) => {
   const { journal, done } = keepWriting(client, 'c');
   for (const id of cluster.nodeIds) {
     await untilWritten(journal, 200);
+    // Two nodes are enough for the writes. One that is still starting can neither handle the signal nor take over.
+    for (const each of cluster.nodeIds) await cluster.untilLogged(each, '"serving"');
     t.equal(await cluster.signal(id, 'SIGTERM'), 0, `${id} stopped cleanly`);
     cluster.startNode(id);
     await cluster.untilLed();

@@ -24,6 +24,18 @@ t.teardown(ui.stop);
 
 const scrape = async (): Promise<string> => (await fetch(exporter.url)).text();
 
+/** A scrape leaves out a node that takes over two seconds to respond. */
+const scrapeAll = (): Promise<string> =>
+  until('every node is up and every shard has a leader', async () => {
+    const text = await scrape();
+    const isLed = valuesOf(text, 'ringraft_cluster_shards_without_leader')[0] === 0;
+    return isLed && !valuesOf(text, 'ringraft_up').includes(0) && text;
+  });
+
+/** `kvctl status` exits with 1 while the cluster is not healthy, as during a change of leaders. */
+const healthyStatus = (...args: string[]): Promise<string> =>
+  until('the cluster is healthy', () => cluster.output('status', ...args));
+
 /** The values of a metric's series, in the order of the text. */
 const valuesOf = (text: string, name: string): readonly number[] =>
   Array.from(text.matchAll(new RegExp(`^${name}(?:\\{.*\\})? (\\S+)$`, 'gm')), ([, value]) => Number(value));
@@ -56,12 +68,9 @@ const post = (path: string, fields: object): Promise<Response> =>
 
 t.test('the exporter has the metrics of all nodes and of the cluster', async (t) => {
   const writes = (text: string) => valuesOf(text, 'ringraft_write_seconds_count').reduce((sum, n) => sum + n, 0);
-  const before = writes(await scrape());
+  const before = writes(await scrapeAll());
   for (let at = 0; at < 10; at++) await client.put('other', `key-${at}`, 'value');
-  const text = await until('every shard has a leader', async () => {
-    const scraped = await scrape();
-    return valuesOf(scraped, 'ringraft_cluster_shards_without_leader')[0] === 0 && scraped;
-  });
+  const text = await scrapeAll();
   t.ok(writes(text) >= before + 10, 'the writes are counted');
   t.same(valuesOf(text, 'ringraft_up'), [1, 1, 1]);
   t.same(valuesOf(text, 'ringraft_cluster_nodes'), [3]);
@@ -70,13 +79,13 @@ t.test('the exporter has the metrics of all nodes and of the cluster', async (t)
 });
 
 t.test('the metrics and kvctl status say what the memory of a node is made of', async (t) => {
-  const { nodes } = JSON.parse(await cluster.output('status', '-o', 'json'));
+  const { nodes } = JSON.parse(await healthyStatus('-o', 'json'));
   const [{ memoryBytes, memoryParts, engine }] = nodes;
   const parts: readonly number[] = Object.values(memoryParts);
   t.ok(parts.reduce((sum, bytes) => sum + bytes) >= memoryBytes, 'nothing is left out');
   t.ok(memoryParts.heapBytes > 0 && memoryParts.logEntryBytes > 0);
   t.equal(memoryParts.writeBufferBytes > 0, engine === 'rocksdb');
-  t.equal((await scrape()).match(/^ringraft_memory_part_bytes\{.*part="value_cache".*\} \d+$/gm)?.length, 3);
+  t.equal((await scrapeAll()).match(/^ringraft_memory_part_bytes\{.*part="value_cache".*\} \d+$/gm)?.length, 3);
 });
 
 t.test('the console serves its page, and shows a healthy cluster', async (t) => {
@@ -145,15 +154,15 @@ t.test('the console revokes a lease, but not a newer one of the same name', asyn
 t.test('a finished backup shows in status, the metrics and the console, and leaves the map as it is', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-last-backup-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
-  const isNone = async () => /^last good backup: none recorded$/m.test(await cluster.output('status'));
+  const isNone = async () => /^last good backup: none recorded$/m.test(await healthyStatus());
   await until('the feature level has risen', isNone);
   await cluster.output('backup', 'create', join(directory, 'one'), '--consistency', 'one');
   t.ok(await isNone(), 'a backup that is not of one moment does not count');
   const history = await cluster.output('cluster', 'history', '-o', 'json');
   await cluster.output('backup', 'create', join(directory, 'whole'));
-  t.match(await cluster.output('status'), /^last good backup: .* ago, in ".*whole\/"$/m);
+  t.match(await healthyStatus(), /^last good backup: .* ago, in ".*whole\/"$/m);
   t.equal(await cluster.output('cluster', 'history', '-o', 'json'), history);
-  const { lastBackup } = JSON.parse(await cluster.output('status', '-o', 'json'));
+  const { lastBackup } = JSON.parse(await healthyStatus('-o', 'json'));
   await until('every replica of the system shard reports it', async () => {
     const times = valuesOf(await scrape(), 'ringraft_last_backup_timestamp_seconds');
     return times.filter((seconds) => seconds === lastBackup.takenAtMs / 1000).length === 3;

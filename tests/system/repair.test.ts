@@ -19,6 +19,7 @@ import {
   untilStatus,
   type Written,
 } from '../support/repair-fixture.js';
+import { until } from '../support/until.js';
 
 const minSegments = 4;
 
@@ -70,6 +71,15 @@ t.test('a node with a bit flipped in the middle of its log is rebuilt while writ
   t.ok(kept.includes(segment) || kept.includes(`${segment}.damaged`), 'the damaged file is kept for people');
   t.same(await missingKeys(client, written), [], 'nothing acknowledged is lost');
 
+  // A new replica votes as soon as the configuration is joint, and the outgoing half has no majority without n1.
+  for (const node of ['n2', 'n3']) {
+    for (const { shardId, replicaId } of status.shards) {
+      await until(`${node} has only the new configuration of shard ${shardId}`, async () => {
+        const { detail } = (await client.nodeStatus(node, 2000, shardId)).shards[0] ?? {};
+        return detail?.outgoing.length === 0 && detail.voters.includes(replicaId);
+      });
+    }
+  }
   await cluster.signal('n1', 'SIGKILL');
   await load(client, written, 'without n1/', 100);
   t.same(await missingKeys(client, written), [], 'n2 and the rebuilt n3 are a majority');

@@ -47,10 +47,13 @@ t.test('two sites write the same buckets', async (t) => {
   toOslo.leadTo(oslo.nats.url);
   const [here, there] = [await paris.client(), await oslo.client()];
   const sites = [here, there];
+  // What the last comparison found in Oslo. Another scan might read a replica that is still behind.
+  const inOslo: Partial<Record<(typeof kinds)[number], Awaited<ReturnType<typeof contentOf>>>> = {};
   const differingKinds = async () => {
     const all = await Promise.all(
-      kinds.map(async (kind) => [await contentOf(here, kind), await contentOf(there, kind)]),
+      kinds.map(async (kind) => [await contentOf(here, kind), await contentOf(there, kind)] as const),
     );
+    for (const [at, kind] of kinds.entries()) inOslo[kind] = all[at]?.[1] ?? {};
     return kinds.filter((_, at) => JSON.stringify(sorted(all[at]?.[0])) !== JSON.stringify(sorted(all[at]?.[1])));
   };
   const areEqual = async (): Promise<true> => {
@@ -80,7 +83,7 @@ t.test('two sites write the same buckets', async (t) => {
   await untilMirror(oslo, 'siblings', ({ problem = '' }) => /run kvctl mirror create there as well/.test(problem));
   for (const kind of kinds) await kvctl(paris, 'mirror', 'create', kind, '--from', 'oslo');
   await until('both have all', areEqual);
-  t.same((await contentOf(there, 'siblings')).both, ['oslo', 'paris'], 'what both wrote stands side by side');
+  t.same(inOslo.siblings?.both, ['oslo', 'paris'], 'what both wrote stands side by side');
   t.equal((await here.get('counter', 'visits'))?.value.toString(), '7', 'both count');
 
   await untilMirror(oslo, 'siblings', ({ otherBehindMs }) => (otherBehindMs ?? Number.POSITIVE_INFINITY) < 60_000);
@@ -113,10 +116,10 @@ t.test('two sites write the same buckets', async (t) => {
   t.same(all['paris/1'], ['changed']);
   t.same(all['paris/2'], ['one', 'two']);
   t.equal((await there.get('counter', 'visits'))?.value.toString(), '17', 'nothing is counted twice');
-  t.same(await contentOf(there, 'set'), { tags: ['["blue","red"]'] });
+  t.same(inOslo.set, { tags: ['["blue","red"]'] });
   t.same(await contentOf(here, 'newest'), { k: ['newer'] });
   t.same(await contentOf(here, 'map'), { anna: ['{"age":"7","color":"red"}'] });
-  t.same(await contentOf(there, 'flag'), { on: ['true'] });
+  t.same(inOslo.flag, { on: ['true'] });
 
   // The following node dies during the writes.
   let isOver = false;
@@ -146,7 +149,7 @@ t.test('two sites write the same buckets', async (t) => {
   await Promise.all(writers);
   await until('all is there without it', areEqual);
   t.equal(
-    Object.keys(await contentOf(there, 'siblings')).filter((key) => key.startsWith('new/0')).length,
+    Object.keys(inOslo.siblings ?? {}).filter((key) => key.startsWith('new/0')).length,
     Math.min(100, counts[0] as number),
   );
 

@@ -13,7 +13,7 @@ t.setTimeout(hangGuardMs);
 type User = { readonly name: string; readonly visits: number };
 
 const cluster = await TestCluster.start({ shards: 4 });
-const store = await connect({ servers: cluster.nats.url });
+const store = await connect({ servers: cluster.nats.url, timeout: '60s' });
 t.teardown(async () => {
   await store.close();
   await cluster.stop();

@@ -13,7 +13,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
-const cluster = await TestCluster.start({ shards: 5 });
+const cluster = await TestCluster.start({ shards: 5, timeoutMs: 60_000 });
 t.teardown(() => cluster.stop());
 const administrators = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '20s' });
 const applications = await connect({ servers: [cluster.nats.url], timeout: '20s' });
@@ -153,6 +153,8 @@ t.test('many writers compete for a few values while nodes die', async (t) => {
     await cluster.signal(node, 'SIGKILL');
     await untilAnswered();
     cluster.startNode(node);
+    // Otherwise the next kill leaves no majority for as long as this node takes to start, and writes time out.
+    await cluster.untilLogged(node, '"serving"');
     await cluster.untilLed();
   }
   isOver = true;

@@ -17,7 +17,7 @@ import { until } from '../support/until.js';
 t.setTimeout(hangGuardMs);
 
 const cluster = await TestCluster.start({ shards: 4 });
-const store = await connect({ servers: cluster.nats.url });
+const store = await connect({ servers: cluster.nats.url, timeout: '60s' });
 const spy = await connectNats({ servers: [cluster.nats.url], name: 'spy' }, ['client']);
 t.teardown(async () => {
   await store.close();
@@ -55,15 +55,20 @@ t.test('a watch delivers the current state, then each change of its keys', async
   t.same(events.map(({ type }) => type).sort(), ['caughtUp', 'put', 'put']);
   t.equal(events.at(-1)?.type, 'caughtUp');
   events.length = 0;
-  const { revision } = await bucket.put('s/1', 'd', { ttl: '1s' });
+  const { revision } = await bucket.put('s/1', 'd');
   await bucket.put('t', 'e');
   await bucket.delete('s/2');
-  await until('s/1 expires', () => events.some(({ type }) => type === 'expire'));
+  await until('two more events', () => events.length >= 2);
   t.match(
     events.find(({ type }) => type === 'put'),
     { key: 's/1', value: 'd', revision },
   );
-  t.same(events.map(({ type }) => type).sort(), ['delete', 'expire', 'put']);
+  t.same(events.map(({ type }) => type).sort(), ['delete', 'put']);
+  events.length = 0;
+  // Only the newest change of a key is delivered, so the expiry may replace this put.
+  await bucket.put('s/1', 'brief', { ttl: 100 });
+  await until('s/1 expires', () => events.some(({ type }) => type === 'expire'));
+  t.match(events.map((event) => `${event.type} ${'key' in event && event.key}`).join(), /^(put s\/1,)?expire s\/1$/);
   control.abort();
   await over;
 
@@ -134,7 +139,9 @@ t.test('a local copy equals the bucket, and its reads are linearizable after fre
 });
 
 t.test('when the node with the request is killed, the next change arrives long before the timeout', async (t) => {
-  const bucket = store.bucket('default', { codec: text });
+  // The time that the watcher may take is measured against the default timeouts.
+  const usual = await connect({ servers: cluster.nats.url });
+  const bucket = usual.bucket('default', { codec: text });
   const values: string[] = [];
   const control = new AbortController();
   const over = (async () => {
@@ -147,6 +154,7 @@ t.test('when the node with the request is killed, the next change arrives long b
     control.abort();
     await over;
     await replica.close();
+    await usual.close();
   });
   await replica.ready;
   for (let round = 1; round <= 4; round++) {
@@ -167,6 +175,8 @@ t.test('when the node with the request is killed, the next change arrives long b
     t.equal(values.at(-1), `after ${round}`);
     t.ok(heardMs - written < 15_000, 'the watcher did not wait for its request to time out');
     cluster.startNode(victim);
+    // The other two nodes lead every shard already, and the next round kills one of them.
+    await cluster.untilLogged(victim, '"serving"');
     await cluster.untilLed();
   }
   t.same(values, [...new Set(values)], 'nothing came twice, and nothing in another order');

@@ -20,7 +20,6 @@ import {
   untilReady,
 } from '../../src/tools/local-cluster/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
-import { untilNewestLevel } from '../support/newest-level.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { until } from '../support/until.js';
 
@@ -46,7 +45,6 @@ const withCluster = (work: (stateDirectory: string, state: LocalState) => Promis
 t.test('the writes of both sides of a partition are there when it heals', (t) =>
   withCluster(async (stateDirectory, state) => {
     await untilReady(stateDirectory, state, (ready) => connectTo(ready));
-    await untilNewestLevel(stateDirectory);
     const beside = async (node: string, only?: NodeId) => {
       const client = await connectTo(
         { ...state, brokers: state.brokers.filter(({ name }) => name === brokerOf(node)) },

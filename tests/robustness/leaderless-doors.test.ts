@@ -20,7 +20,6 @@ import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as runKvctl } from '../support/kvctl.js';
 import { mergingChecks } from '../support/merging-checks.js';
 import { freePort } from '../support/nats-server.js';
-import { untilNewestLevel } from '../support/newest-level.js';
 import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
@@ -60,7 +59,6 @@ t.before(async () => {
   writeFileSync(configOf('cluster'), JSON.stringify(config));
   const up = await runProgram(kvctlPath, ['up', '--secure', 'keys', '--shards', '4'], { cwd: root });
   if (up.code !== 0) throw new Error(up.stderr);
-  await untilNewestLevel(join(root, '.ringraft'));
 });
 
 t.teardown(async () => {

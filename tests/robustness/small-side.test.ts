@@ -18,7 +18,6 @@ import { readState } from '../../src/tools/local-cluster/state.js';
 import { kvctlPath, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as inProcess } from '../support/kvctl.js';
-import { untilNewestLevel } from '../support/newest-level.js';
 import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
@@ -59,7 +58,6 @@ t.test('the minority side is served while its server keeps the silent routes', a
   const started = await runProgram(kvctlPath, ['up', '--topology', 'clustered'], { cwd: directory, env });
   t.equal(started.code, 0, started.stderr);
   t.notMatch(readFileSync(join(stateDirectory, 'brokers', 'nats-n1.conf'), 'utf8'), /ping_/);
-  await untilNewestLevel(stateDirectory);
   await kvctl('bucket', 'create', 'likes', '--mode', 'leaderless', '--merge', 'counter');
   const url = readState(stateDirectory)?.brokers[0]?.url ?? '';
 

@@ -12,7 +12,6 @@ import { readState } from '../../src/tools/local-cluster/state.js';
 import { kvctlPath, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as inProcess } from '../support/kvctl.js';
-import { untilNewestLevel } from '../support/newest-level.js';
 import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
@@ -37,7 +36,6 @@ async function start(cluster: string, ids: readonly string[]) {
     return stdout.toString();
   }
   t.teardown(async () => void (await kvctl('down')));
-  await untilNewestLevel(stateDirectory);
   return { kvctl, urls: readState(stateDirectory)?.brokers.map(({ url }) => url) ?? [] };
 }
 

@@ -7,7 +7,6 @@ import { loadConfig } from '../../src/protocol/config/index.js';
 import { kvctlPath, runProgram } from './cluster.js';
 import { kvctl, type RunResult } from './kvctl.js';
 import { freePort } from './nats-server.js';
-import { untilNewestLevel } from './newest-level.js';
 
 /** `kvctl init` puts the leafnode port 3200 above the client port. */
 async function freePortWithLeaf(): Promise<number> {
@@ -31,7 +30,6 @@ export class SecureCluster {
     const { code, stderr } = await runProgram(kvctlPath, init, { cwd: cluster.root });
     if (code !== 0) throw new Error(`kvctl init: exit code ${code}\n${stderr}`);
     await cluster.output('up', '--secure', cluster.keysDirectory, ...upArguments);
-    await untilNewestLevel(cluster.stateDirectory);
     return cluster;
   }
 

@@ -2,10 +2,11 @@
  * Waits until a local cluster is ready. There is no overall timeout as long as the cluster makes progress, because
  * nodes may first have to install snapshots, shard by shard.
  */
-import { isRingraftError, pause, RingraftError } from '../../base/index.js';
+import { isRingraftError, newestFeatureLevel, pause, RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
+import { fetchView } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import { mapSubject, type NodeStatus } from '../../protocol/wire/index.js';
+import { levelOf, mapSubject, type NodeStatus } from '../../protocol/wire/index.js';
 import { mapWithLeaders } from '../health/index.js';
 import { logPathOf, logTail } from './paths.js';
 import { statOf } from './process-facts.js';
@@ -16,6 +17,8 @@ export type Connect = (state: LocalState, timeoutMs: number) => Promise<Ringraft
 
 /** The timeout without any progress. */
 const stallTimeoutMs = 60_000;
+/** A serving cluster counts as ready after this time even if its feature level has not risen, as on a full disk. */
+const maxRisingMs = 20_000;
 const pollMs = 50;
 const requestTimeoutMs = 2000;
 /** The CPU time, in ticks of 10 ms, that counts as progress. An idle node uses less than this within the timeout. */
@@ -28,7 +31,7 @@ type Found = {
   readonly failure?: string;
   /** Progress counters. An increase in any of them restarts the timeout. */
   readonly marks: Readonly<Record<string, number>>;
-  /** The status of every node, once the cluster is ready. */
+  /** The status of every node, once the cluster serves. */
   readonly statuses?: readonly NodeStatus[];
 };
 
@@ -47,6 +50,20 @@ async function statusOf(client: RingraftClient, id: string): Promise<NodeStatus 
     return await client.nodeStatus(id, requestTimeoutMs);
   } catch (error) {
     if (isRingraftError(error)) return undefined;
+    throw error;
+  }
+}
+
+/** Whether the manager is about to raise the feature level. Until then, it may refuse the commands of newer features. */
+async function isLevelRising(client: RingraftClient, nodes: readonly LocalNode[]): Promise<boolean> {
+  try {
+    const { level } = await fetchView(client, requestTimeoutMs);
+    if (level === undefined || level.current >= Math.min(level.highest, level.heldAt ?? level.highest)) return false;
+    // The local nodes respond, so the manager will soon know their levels.
+    return level.behind.every(({ node, level }) => level === null && nodes.some(({ id }) => id === node));
+  } catch (error) {
+    // The manager is still being elected.
+    if (isRingraftError(error)) return error.code !== 'DENIED';
     throw error;
   }
 }
@@ -76,7 +93,11 @@ async function lookAt(client: RingraftClient, { nodes }: LocalState): Promise<Fo
   const lost = map.shards.filter(({ isLost }, at) => isLost === true && leaders[at] === null).length;
   const isServing = led + lost === leaders.length && map.epoch > 0 && !statuses.includes(undefined);
   // Snapshot transfers alone do not prevent clients from using the cluster.
-  if (isServing) return { missing: [], marks, statuses: statuses.filter((status) => status !== undefined) };
+  if (isServing) {
+    const isRising = levelOf(map) < newestFeatureLevel && (await isLevelRising(client, nodes));
+    const responses = statuses.filter((status) => status !== undefined);
+    return { missing: isRising ? ['the feature level is rising'] : [], marks, statuses: responses };
+  }
   if (map.epoch === 0) missing.unshift('not every node has begun');
   else if (led < leaders.length) missing.unshift(`${led} of ${counted(leaders.length, 'shard')} led`);
   return { missing, marks };
@@ -102,9 +123,9 @@ const stopped = (stateDirectory: string, what: string, log: string): RingraftErr
   new RingraftError('UNREACHABLE', `${what} stopped. The end of its log:\n${logTail(logPathOf(stateDirectory, log))}`);
 
 /**
- * Resolves with the nodes' statuses once every node responds, the cluster is bootstrapped, and every shard has a
- * leader. Rejects with UNREACHABLE if a node or nats-server has stopped, quoting the end of its log, or after a minute
- * without progress. `say` receives what is still missing.
+ * Resolves with the nodes' statuses once every node responds, the cluster is bootstrapped, every shard has a leader,
+ * and the feature level has risen if it can. Rejects with UNREACHABLE if a node or nats-server has stopped, quoting the
+ * end of its log, or after a minute without progress. `say` receives what is still missing.
  */
 export async function untilReady(
   stateDirectory: string,
@@ -114,6 +135,7 @@ export async function untilReady(
   say: (missing: string) => void = () => {},
 ): Promise<readonly NodeStatus[]> {
   const best: Record<string, number> = {};
+  let servingMs: number | undefined;
   for (let progressMs = clock.nowMs(); ; await pause(clock, pollMs)) {
     const dead = state.nodes.find((node) => !processes.isRunning(node));
     if (dead !== undefined) throw stopped(stateDirectory, `node ${dead.id}`, dead.id);
@@ -124,7 +146,10 @@ export async function untilReady(
       throw stopped(stateDirectory, broker.name, broker.name);
     }
     const { missing, failure, marks, statuses } = await look(state, connect);
-    if (statuses !== undefined) return statuses;
+    if (statuses !== undefined) {
+      servingMs ??= clock.nowMs();
+      if (missing.length === 0 || clock.nowMs() - servingMs >= maxRisingMs) return statuses;
+    }
     const text = missing.join('; ');
     say(text);
     for (const [name, value] of Object.entries(marks)) {

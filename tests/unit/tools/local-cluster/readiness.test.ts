@@ -1,6 +1,8 @@
 /** Goal: a starting cluster reports its progress in plain words, and one that never starts reports the cause. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
+import type { RingraftClient } from '../../../../src/client/direct/index.js';
+import type { LevelView } from '../../../../src/protocol/wire/index.js';
 import { type LocalState, systemPorts, untilReady } from '../../../../src/tools/local-cluster/index.js';
 import { hastyClock } from '../../../support/fake-client.js';
 
@@ -20,4 +22,39 @@ test('nodes that do not listen yet are starting, and the subject appears only in
   );
   await t.throwsAsync(ready, { message: /nothing has changed for 60 s: nobody listens on _kv\.main\.map/ });
   t.deepEqual([...said], ['the nodes are starting']);
+});
+
+/** The time that `untilReady` takes for a serving cluster of node n1, whose manager reports these feature levels. */
+async function readyAfterMs(levelAt: (nowMs: number) => Partial<LevelView> | undefined): Promise<number> {
+  const clock = hastyClock();
+  const startedMs = clock.nowMs();
+  const client = {
+    nodeStatus: async () => ({ nodeId: 'n1', counters: {}, shards: [] }),
+    map: async () => ({ map: { epoch: 1, shards: [], nodes: [{ id: 'n1' }] }, leaders: [] }),
+    async manage() {
+      const level = levelAt(clock.nowMs() - startedMs);
+      return {
+        view: level === undefined ? {} : { level: { current: 1, highest: 15, heldAt: null, behind: [], ...level } },
+      };
+    },
+    close: async () => {},
+  } as unknown as RingraftClient;
+  const state = { cluster: 'main', brokers: [], nodes: [{ id: 'n1', pid: 0 }] } as unknown as LocalState;
+  const processes = { ...systemPorts.processes, isRunning: () => true };
+  await untilReady('', state, async () => client, { processes, clock });
+  return clock.nowMs() - startedMs;
+}
+
+test('a new cluster is ready only when its feature level has risen', async (t) => {
+  const unasked = [{ node: 'n1', level: null }] as unknown as LevelView['behind'];
+  t.is(await readyAfterMs((nowMs) => (nowMs < 3000 ? { behind: unasked } : { current: 15 })), 3000);
+});
+
+test('a feature level that cannot rise delays nothing, and one that does not rise delays by 20 s', async (t) => {
+  const behind = (node: string, level: number | null) => ({ behind: [{ node, level }] }) as unknown as LevelView;
+  t.is(await readyAfterMs(() => undefined), 0, 'a manager of release 0.1');
+  t.is(await readyAfterMs(() => ({ heldAt: 1 })), 0, 'held by the setting');
+  t.is(await readyAfterMs(() => behind('n1', 14)), 0, 'a node of an older release');
+  t.is(await readyAfterMs(() => behind('n9', null)), 0, 'a node that is not part of the local cluster');
+  t.is(await readyAfterMs(() => ({})), 20_000);
 });

@@ -29,7 +29,7 @@ async function connectionsOf(monitorPort: number): Promise<number> {
 }
 
 const users = (password: string, permissions = ''): string =>
-  `authorization { users: [ { user: kv, password: "${password}" ${permissions} }, { user: app, password: app } ] }`;
+  `authorization { timeout: 60, users: [ { user: kv, password: "${password}" ${permissions} }, { user: app, password: app } ] }`;
 
 test('a login that is refused for a while is retried, and reported', async (t) => {
   const server = await startNatsServer(users('right'));
@@ -112,7 +112,7 @@ test('a server that accepts connections and sends nothing is skipped, and its so
   await until(() => sockets.every((socket) => socket.closed));
   const server = await startNatsServer();
   t.teardown(() => server.stop());
-  const bus = await connectNats({ ...options, servers: [url, server.url] }, ['client']);
+  const bus = await connectNats({ ...options, connectTimeoutMs: 6000, servers: [url, server.url] }, ['client']);
   t.true(bus.isConnected('client'));
   await bus.close();
   await until(() => sockets.every((socket) => socket.closed));

@@ -72,6 +72,7 @@ test('durations add up for each file, and a file that ran no test has failed', (
 });
 
 test('every test file belongs to exactly one tier', (t) => {
-  const ofCi = /^npm test -- (.*)$/m.exec(readFileSync(join(root, '.ci', 'run'), 'utf8'))?.[1]?.split(' ') ?? [];
+  const steps = readFileSync(join(root, '.ci', 'run'), 'utf8').match(/(?<=^npm test -- ).*/gm) ?? [];
+  const ofCi = steps.flatMap((targets) => targets.split(' '));
   t.deepEqual([...defaultTargets, ...ofCi, 'long'].flatMap(testFilesOf).sort(), testFilesOf('.'));
 });

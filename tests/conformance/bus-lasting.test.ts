@@ -262,3 +262,43 @@ test('a graceful server shutdown loses no message between the bus and its server
   await until(() => answered.size - 1 + refused.size === sent);
   t.deepEqual(changes, [], 'it never was without a connection');
 });
+
+test('a subscription stays on a leaving server until the next server has confirmed it', async (t) => {
+  const leaving = await startNatsServer('lame_duck_duration: "10m"\nlame_duck_grace_period: "5m"');
+  t.teardown(() => leaving.stop());
+  const requester = await connect({ servers: [leaving.url] });
+  const port = await freePort();
+  const bus = await connectNats({ servers: [leaving.url, `nats://127.0.0.1:${port}`], name: 'test' }, ['client']);
+  t.teardown(() => Promise.all([requester.close(), bus.close()]));
+  const heard: string[] = [];
+  bus.subscribe('client', 'news', ({ payload }) => heard.push(payload.toString()));
+  await bus.flush('client');
+
+  // This server accepts the log-in, and then answers no ping until it is released.
+  let [received, pongs, isReleased] = ['', 0, false];
+  const next = createServer((socket) => {
+    socket.write('INFO {"max_payload":1048576,"headers":true,"proto":1}\r\n');
+    const timer = setInterval(() => {
+      const pings = received.split('PING\r\n').length - 1;
+      for (; pongs < (isReleased ? pings : Math.min(pings, 1)); pongs++) socket.write('PONG\r\n');
+      if (pongs > 0) socket.write('+OK\r\n');
+    }, 10);
+    socket.on('error', () => {}).on('close', () => clearInterval(timer));
+    socket.on('data', (bytes) => (received += bytes));
+  });
+  await new Promise<void>((resolve) => next.listen(port, '127.0.0.1', resolve));
+  t.teardown(() => next.close());
+
+  leaving.askToLeave();
+  await until(() => received.includes('SUB news'));
+  requester.publish('news', 'meanwhile');
+  await until(() => heard.length > 0);
+  t.deepEqual(heard, ['meanwhile']);
+  isReleased = true;
+  await untilSo('the leaving server has no subscriber', () =>
+    requester.request('news', '', { timeout: 200 }).then(
+      () => false,
+      (error) => error.code === '503',
+    ),
+  );
+});

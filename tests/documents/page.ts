@@ -117,10 +117,7 @@ export class PageRun {
     return areLeadersBalanced(situation) && situation.nodes.every(({ id }) => missingOf(id, situation) === undefined);
   }
 
-  /**
-   * `kvctl up` returns once every shard has a leader. After that, leaderships move to the preferred nodes, and the feature level, which
-   * pages show and need, rises.
-   */
+  /** After a start, leaderships still move to the preferred nodes. Pages show the leaders and the feature level. */
   private async untilSettled(): Promise<void> {
     await until('the leaders of the new cluster have settled', () => this.areLeadersSettled());
     const settled = new RegExp(`: healthy$.*^level +${newestFeatureLevel}$`, 'ms');

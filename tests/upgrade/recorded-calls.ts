@@ -1,10 +1,22 @@
 /** Calls every method of the TypeScript client as programs do, and records its result or error. */
 import type { BatchOperation, RingraftClient, ScanOptions } from '../../src/client/direct/index.js';
+import { refusalWithoutResend } from '../support/resent-writes.js';
 import { until } from '../support/until.js';
 import { maskKeyAnswer, maskState } from './comparison.js';
 import type { Recording } from './recording.js';
 
 type Failure = { readonly code?: string; readonly happened?: string; readonly fields?: unknown };
+
+/** Rejects with the refusal of a write that was sent only once. */
+async function refused(write: () => Promise<unknown>): Promise<void> {
+  const failure = await refusalWithoutResend(() =>
+    write().then(
+      () => undefined,
+      (error) => error,
+    ),
+  );
+  if (failure !== undefined) throw failure;
+}
 
 export async function recordCalls(client: RingraftClient, recording: Recording, bucket: string): Promise<void> {
   let at = 0;
@@ -47,9 +59,9 @@ export async function recordCalls(client: RingraftClient, recording: Recording, 
   await call('exists', () => client.exists(bucket, 'k'));
   await call('put bytes', () => client.put(bucket, bytes, bytes, { ttlMs: 3_600_000 }));
   await call('get bytes', () => client.get(bucket, bytes));
-  await call('put too much', () => client.put(bucket, 'large', Buffer.alloc(524_289)));
+  await call('put too much', () => refused(() => client.put(bucket, 'large', Buffer.alloc(524_289))));
   await call('incr', () => client.incr(bucket, 'visits', 41));
-  await call('incr text', () => client.incr(bucket, 'k'));
+  await call('incr text', () => refused(() => client.incr(bucket, 'k')));
   await call('append', () => client.append(bucket, 'log', 'one,'));
   await call('touch', () => client.touch(bucket, 'log', 60_000));
   await call('putMany', () =>
@@ -75,7 +87,7 @@ export async function recordCalls(client: RingraftClient, recording: Recording, 
   await call('nodeStatus', () => client.nodeStatus('n3'), maskState);
   await call('nodeStatus of a shard', () => client.nodeStatus('n3', undefined, 2), maskState);
   await call('nodeStatus of nobody', () => client.nodeStatus('n9'));
-  await call('transferLeader of no shard', () => client.transferLeader(99, 'n1', 3000));
-  await call('rebuildReplica of no shard', () => client.rebuildReplica(99, 'n1', 3000));
+  await call('transferLeader of no shard', () => client.transferLeader(99, 'n1', 60_000));
+  await call('rebuildReplica of no shard', () => client.rebuildReplica(99, 'n1', 60_000));
   await call('manage', () => client.manage({ op: 'view' }), maskState);
 }

@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestCluster } from '../support/cluster.js';
+import { until } from '../support/until.js';
 import { headingOf, jsonIn, maskKeyAnswer, maskState } from './comparison.js';
 import { runKvctl } from './programs.js';
 import type { Recording } from './recording.js';
@@ -66,6 +67,9 @@ const stateCommands = [
   'status',
 ];
 
+/** These fail during an election, and while a node is silent or its disk is slow. */
+const needingSteadiness = new Set(['cluster status', 'cluster set maxMoves=3', 'shard info 3', 'status']);
+
 /** The concurrency of the cluster commands, which do not depend on each other. */
 const programsAtOnce = 4;
 
@@ -89,15 +93,25 @@ export async function recordPrograms(
     const { code, printed } = await run(...command.split(' '));
     recording.add(`kvctl ${command}, as text`, { code, heading: headingOf(printed) });
   }
+  const runWhenSteady = (command: string, ...more: string[]) =>
+    until(`kvctl ${command} meets a steady cluster`, async () => {
+      const result = await run(...command.split(' '), ...more);
+      // `node ls` has other columns if the manager takes more than a second.
+      const isUnsteady = needingSteadiness.has(command)
+        ? result.code !== 0
+        : /nodes up\n|"silent"/.test(result.printed);
+      if (isUnsteady) throw new Error(result.printed + result.said);
+      return result;
+    });
   const left = [...stateCommands];
   const askForState = async (): Promise<void> => {
     for (let command = left.shift(); command !== undefined; command = left.shift()) {
-      const { code, printed } = await run(...command.split(' '), '-o', 'json');
+      const { code, printed } = await runWhenSteady(command, '-o', 'json');
       const answer = jsonIn(printed) ?? headingOf(printed);
       recording.add(`kvctl ${command}`, { code, answer: maskState(answer) });
       // A refused command is not run again for its text output.
       if (code !== 0) continue;
-      const asText = await run(...command.split(' '));
+      const asText = await runWhenSteady(command);
       recording.add(`kvctl ${command}, as text`, { code: asText.code, heading: headingOf(asText.printed) });
     }
   };

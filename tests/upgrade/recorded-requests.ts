@@ -1,7 +1,7 @@
 /** Plain NATS requests to a cluster, in every form, with their errors: what a client in any language sends. */
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { headers, type Msg, type MsgHdrs, type NatsConnection } from 'nats';
-import { until } from '../support/until.js';
 import { maskKeyAnswer, maskState } from './comparison.js';
 import type { Recording } from './recording.js';
 import type { Build } from './releases.js';
@@ -9,12 +9,28 @@ import type { Build } from './releases.js';
 type Given = { readonly body?: string | Uint8Array; readonly headers?: Readonly<Record<string, string>> };
 
 const timeoutMs = 30_000;
+const maxAttempts = 300;
+const retryMs = 100;
 const json = 'application/json';
 const protobuf = 'application/protobuf';
 
 function headersOf(found: MsgHdrs | undefined): Record<string, string> {
   const names = found?.keys() ?? [];
   return Object.fromEntries(names.map((name) => [name, found?.get(name) ?? '']));
+}
+
+/** Whether a response shows only a stall or a change of leader. Such a request has changed nothing, and can be repeated. */
+function isTransient(subject: string, { body, headers: given = {} }: Given, response: Msg): boolean {
+  const [status, text] = [response.headers?.get('Nats-Service-Error-Code') ?? '', response.string()];
+  if (subject.endsWith('.manager')) return /"code":"(BUSY|NOT_LEADER|NO_LEADER)"/.test(text);
+  // The node has resent a write that was slow, so the refusal covers only the last attempt.
+  if (status === '400' || status === '413') return text.includes('"happened":"unknown"');
+  if (given['Kv-Available'] === 'true') return response.headers?.get('Kv-Consistency') === 'quorum';
+  const isAtLevelOne =
+    given['Kv-Consistency'] === 'one' || (typeof body === 'string' && body.includes('"consistency":"one"'));
+  // These read keys that were just written, which a replica may rightly lack for a moment.
+  if (isAtLevelOne && subject.startsWith('kv.get.')) return status === '404';
+  return isAtLevelOne && subject.startsWith('kv.scan.') && text.match(/(?<="key":")s\/\d/g)?.join() !== 's/3,s/2';
 }
 
 export class Requests {
@@ -30,15 +46,11 @@ export class Requests {
   private async ask(subject: string, { body = '', headers: given = {} }: Given): Promise<Msg> {
     const all = headers();
     for (const [name, value] of Object.entries(given)) all.set(name, value);
-    const send = (): Promise<Msg> => this.connection.request(subject, body, { timeout: timeoutMs, headers: all });
-    const isAtLevelOne =
-      given['Kv-Consistency'] === 'one' || (typeof body === 'string' && body.includes('"consistency":"one"'));
-    if (!isAtLevelOne || !subject.startsWith('kv.get.')) return send();
-    // These gets read a key that was just created, which a replica may rightly lack for a moment.
-    return until(`a replica has the key of ${subject}`, async () => {
-      const response = await send();
-      return response.headers?.get('Nats-Service-Error-Code') !== '404' && response;
-    });
+    for (let attempts = 1; ; attempts++) {
+      const response = await this.connection.request(subject, body, { timeout: timeoutMs, headers: all });
+      if (attempts === maxAttempts || !isTransient(subject, { body, headers: given }, response)) return response;
+      await sleep(retryMs);
+    }
   }
 
   private note(question: string, answer: unknown): void {

@@ -210,18 +210,20 @@ async function look(context: Context): Promise<Seen> {
 const dash = (value: number | null, format: (value: number) => string = String): string =>
   value === null ? '-' : format(value);
 
-function stateText({ running }: NodeRow, condition: NodeCondition | undefined, colors: Colors): string {
-  const state = running ? colors.green('up') : colors.red('down');
-  return condition === 'draining' || condition === 'drained' ? `${state}, ${colors.yellow(condition)}` : state;
-}
+const isLeaving = (condition: NodeCondition | undefined): condition is 'draining' | 'drained' =>
+  condition === 'draining' || condition === 'drained';
 
 function drawNodes(nodes: readonly NodeRow[], conditions: Seen['conditions'], colors: Colors): string {
   const isRebuilding = nodes.some(({ rebuilding }) => rebuilding > 0);
   const columns = ['NODE', 'STATE', 'PID', 'MEMORY', 'REPLICAS', 'LEADERS', 'LAG', 'LOG'];
   if (isRebuilding) columns.push('REBUILDING');
+  const hasLeaving = [...conditions.values()].some(isLeaving);
+  if (hasLeaving) columns.push('CONDITION');
+  const conditionText = (condition: NodeCondition | undefined): string =>
+    isLeaving(condition) ? colors.yellow(condition) : '-';
   const rows = nodes.map((node) => [
     node.id,
-    stateText(node, conditions.get(node.id), colors),
+    node.running ? colors.green('up') : colors.red('down'),
     dash(node.pid),
     dash(node.memoryBytes, formatBytes),
     node.replicas,
@@ -229,6 +231,7 @@ function drawNodes(nodes: readonly NodeRow[], conditions: Seen['conditions'], co
     node.maxLagEntries,
     dash(node.walBytes, formatBytes),
     ...(isRebuilding ? [node.rebuilding > 0 ? colors.red(String(node.rebuilding)) : '0'] : []),
+    ...(hasLeaving ? [conditionText(conditions.get(node.id))] : []),
   ]);
   return table(
     columns.map((name, at) => ({ name, right: at > 1 })),

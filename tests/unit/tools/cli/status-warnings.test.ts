@@ -101,7 +101,13 @@ test('a draining or drained node is marked in the table; the JSON fields and the
     ['drained', false, 'down, drained'],
   ] as const) {
     const { code, text } = await run(condition, isRunning);
-    t.deepEqual(text.match(/(?<=^n\d +)[a-z]+(, [a-z]+)?/gm)?.slice(), ['up', 'up', state]);
+    // The first eight columns are those of release 0.2, which scripts split at spaces.
+    const rows = (text.match(/^n\d .*/gm) ?? []).map((line) => line.replace(/ [kM]?B\b/g, 'B').split(/ +/));
+    const other = state.includes(',') ? 'up, -' : 'up';
+    t.deepEqual(
+      rows.map((cells) => [cells[1], ...cells.slice(8)].join(', ')),
+      [other, other, state],
+    );
     t.is(code, isRunning ? 0 : 1);
     const nodesIn = async (given: NodeCondition) => JSON.parse((await run(given, isRunning, '-o', 'json')).text).nodes;
     t.deepEqual(await nodesIn(condition), await nodesIn('up'));

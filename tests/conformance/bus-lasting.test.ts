@@ -287,7 +287,11 @@ test('a subscription stays on a leaving server until the next server has confirm
     socket.on('data', (bytes) => (received += bytes));
   });
   await new Promise<void>((resolve) => next.listen(port, '127.0.0.1', resolve));
-  t.teardown(() => next.close());
+  t.teardown(() => {
+    // Closing the bus waits for a pong.
+    isReleased = true;
+    next.close();
+  });
 
   leaving.askToLeave();
   await until(() => received.includes('SUB news'));

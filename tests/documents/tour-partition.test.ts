@@ -23,10 +23,7 @@ type Ground = {
 const onGround = (work: (ground: Ground) => Promise<void>, env = process.env): Promise<void> =>
   inDirectory('cut', async (stateDirectory) => {
     const configPath = join(stateDirectory, 'some.config.json');
-    // With a leaderless bucket the cluster starts at the feature level that the tour needs, instead of rising to it a moment later.
-    const buckets = [{ name: 'other', id: 1, mode: 'leaderless' }];
-    const nodes = ['n1', 'n2', 'n3'].map((id) => ({ id }));
-    writeFileSync(configPath, JSON.stringify({ cluster: 'cut', nodes, buckets }));
+    writeFileSync(configPath, JSON.stringify({ cluster: 'cut', nodes: ['n1', 'n2', 'n3'].map((id) => ({ id })) }));
     const stop = new AbortController();
     const interrupted = new Promise<never>((_, reject) => {
       stop.signal.addEventListener('abort', () => reject(new Error('interrupted')));

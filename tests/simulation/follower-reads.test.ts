@@ -4,7 +4,7 @@
  * Method: simulated scenarios with in-process clients. Those that a mutant must break are also run with that mutant.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../src/base/index.js';
+import { levelFor, newestFeatureLevel } from '../../src/base/index.js';
 import type { Client } from '../../src/client/direct/client.js';
 import type { Host } from '../../src/node/multiraft/index.js';
 import { decodeEnvelope } from '../../src/protocol/wire/index.js';
@@ -305,7 +305,7 @@ test.serial(
 
 for (const [what, options] of [
   ['five replicas, of which two are no quorum', { ...newest, nodes: 5 }],
-  ['a cluster that may still have nodes of an older release', { level: newestFeatureLevel - 1 }],
+  ['a cluster that may still have nodes of an older release', { level: levelFor('termChecks') - 1 }],
 ] as const) {
   test.serial(
     `no term check is sent with ${what}`,

@@ -4,7 +4,7 @@
  * Method: five nodes with the NATS API on the virtual clock. The queue groups keep choosing among all five.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../src/base/index.js';
+import { levelFor, newestFeatureLevel } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import { connectClient, type KeyClient } from '../../src/client/direct/index.js';
 import { startService } from '../../src/node/api/index.js';
@@ -118,7 +118,7 @@ test(
 test(
   'while older nodes may be in the cluster, an increment is sent once and its loss is reported as unknown',
   scenario(options, async (t, s) => {
-    await serve(s, newestFeatureLevel - 1);
+    await serve(s, levelFor('namedRequests') - 1);
     const client = await kinds.application(s);
     s.cut(['n1', 'n2', 'user'], farSide);
     let sent = 0;

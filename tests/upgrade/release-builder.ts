@@ -32,23 +32,27 @@ const compiler = join('node_modules', 'typescript', 'bin', 'tsc');
 /** Types were checked before the release; the compiler writes the same code without the check. */
 const compile = (project: string) => [compiler, '-p', project, '--noCheck'];
 
+const stepsWithLibrary = [
+  ['scripts/build-proto.mjs'],
+  compile('tsconfig.json'),
+  compile('tsconfig.pages.json'),
+  ['scripts/bundle.mjs'],
+  compile('tsconfig.types.json'),
+  ['scripts/declarations.mjs'],
+];
+
 /** The steps of each release's `scripts/bootstrap.mjs`, as arguments of Node. */
 const buildSteps: Record<Release['version'], readonly (readonly string[])[]> = {
   '0.1': [['scripts/build-proto.mjs'], compile('tsconfig.json'), ['scripts/bundle.mjs']],
-  '0.2': [
-    ['scripts/build-proto.mjs'],
-    compile('tsconfig.json'),
-    compile('tsconfig.pages.json'),
-    ['scripts/bundle.mjs'],
-    compile('tsconfig.types.json'),
-    ['scripts/declarations.mjs'],
-  ],
+  '0.2': stepsWithLibrary,
+  '0.3': stepsWithLibrary,
 };
 
 /** Where each release loads RocksDB's native code from. */
 const rocksdbPrebuilds: Record<Release['version'], string> = {
   '0.1': join('node_modules', 'rocksdb', 'prebuilds'),
   '0.2': join('dist', 'rocksdb', 'prebuilds'),
+  '0.3': join('dist', 'rocksdb', 'prebuilds'),
 };
 
 async function run(directory: string, command: string, args: readonly string[]): Promise<void> {

@@ -11,7 +11,7 @@ import type * as transportModule from '../../src/protocol/transport/index.js';
 import { buildRelease } from './release-builder.js';
 
 export type Release = {
-  readonly version: '0.1' | '0.2';
+  readonly version: '0.1' | '0.2' | '0.3';
   readonly commit: string;
   /** The highest feature level that its nodes support. */
   readonly level: number;
@@ -21,6 +21,7 @@ export type Release = {
 export const releases = [
   { version: '0.1', commit: 'be9c2279fbbaeb091d9ee23a56ed43b6518f602b', level: 1 },
   { version: '0.2', commit: '2ebdb25a4f0278761d0e71d1f09462b9882a4856', level: 14 },
+  { version: '0.3', commit: '3ce372737c6cd8be8ad296daab79b616cbc637cb', level: 15 },
 ] as const satisfies readonly Release[];
 
 /** A whole build of Ringraft: its programs, and its modules as a program would import them. */
@@ -53,7 +54,7 @@ export type ModuleName = keyof typeof presentFolders;
 
 /** Imports a compiled file of one of the build's modules. */
 export function importModule({ name, root }: Pick<Build, 'name' | 'root'>, module: ModuleName, file = 'index.js') {
-  const folder = name === 'present' ? presentFolders[module] : module;
+  const folder = name === '0.1' || name === '0.2' ? module : presentFolders[module];
   return import(pathToFileURL(join(root, 'dist', 'src', folder, file)).href);
 }
 

@@ -28,7 +28,7 @@ import { machines, Site } from './site.js';
 import { judgeTables } from './tables.js';
 import { Workloads } from './workloads.js';
 
-/** The newest level of the last release. */
+/** The level of release 0.2. An upgrade from it turns on all the features of later releases. */
 const releasedLevel = 14;
 
 /** An application's client names its transactions by UUIDs, which end up in the log. */

@@ -28,7 +28,7 @@ function tableOf(heading: string): readonly (readonly string[])[] {
     .map((row) => cellsOf(row).slice(1));
 }
 
-/** Levels 1 to 14. A new release adds its level; no line is ever edited. */
+/** Levels 1 to 15. A new release adds its level; no line is ever edited. */
 const released = [
   '',
   'levelInRecords valueChecksums durableOutcomes',
@@ -44,6 +44,11 @@ const released = [
   'sharedBuckets',
   'splits hostsAndRegions replicationChanges caches loadReports leadersByLoad',
   'valueFiles',
+  'jsonLimits scopedTransactions orderIds exactQuotas recordedRefusals requestKinds leaseRecords orphanedLeases ' +
+    'lineage counterExpiry tombstoneEviction edits namedRequests forcedRecovery bucketRenewals lastBackup ' +
+    'logMarks entryQueries checkedIndexes valueHeads snapshotPreloads objectHeads termChecks wideBucketNames ' +
+    'retainedRemovals snapshotScans bucketLabels orderedBuckets largeValues keyPages bulkScans leaderlessSplits ' +
+    'keptTtls wildcardFilters mirrorSplits largeMaps',
 ];
 
 test('released levels keep the features that they had at their release', (t) => {

@@ -3,7 +3,8 @@
 // before anything is installed. Quick when there is nothing to do.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { constants } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -43,23 +44,11 @@ async function withLock(work) {
     try {
       process.kill(pid, 0);
       return true;
-    } catch {
-      return false;
+    } catch (error) {
+      // The process belongs to another user.
+      return error.code === 'EPERM';
     }
   };
-  const deadline = Date.now() + lockWaitMs;
-  for (;;) {
-    try {
-      mkdirSync(lock);
-      writeFileSync(owner, String(process.pid));
-      break;
-    } catch {
-      const pid = existsSync(owner) ? Number(readFileSync(owner, 'utf8')) : 0;
-      if (pid > 0 && !isAlive(pid)) rmSync(lock, { recursive: true, force: true });
-      else if (Date.now() > deadline) fail(`Another set-up holds ${lock}; remove it if none is running.`);
-      else Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
-    }
-  }
   const release = () => {
     try {
       rmSync(lock, { recursive: true, force: true });
@@ -67,19 +56,36 @@ async function withLock(work) {
       // Nothing more can be done about it; the next set-up takes it over.
     }
   };
+  const deadline = Date.now() + lockWaitMs;
+  for (;;) {
+    try {
+      mkdirSync(lock);
+      break;
+    } catch (error) {
+      if (error.code !== 'EEXIST') throw error;
+      const pid = Number(readStamp(owner));
+      if (pid > 0 && !isAlive(pid)) rmSync(lock, { recursive: true, force: true });
+      else if (Date.now() > deadline) fail(`Another set-up holds ${lock}; remove it if none is running.`);
+      else Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
+    }
+  }
   process.once('exit', release);
+  writeFileSync(owner, String(process.pid));
   await work();
   process.removeListener('exit', release);
   release();
 }
 
-const hashOf = (paths) => {
-  const hash = createHash('sha256');
-  for (const path of paths) hash.update(path).update(readFileSync(path));
-  return hash.digest('hex');
-};
+const hashOf = (value) => createHash('sha256').update(JSON.stringify(value)).digest('hex');
 
-const readStamp = (path) => (existsSync(path) ? readFileSync(path, 'utf8') : '');
+function readStamp(path) {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch (error) {
+    if (error.code === 'ENOENT') return '';
+    throw error;
+  }
+}
 
 /** How npm is started: the one that runs this, where one does. */
 export function npmCommand() {
@@ -87,94 +93,181 @@ export function npmCommand() {
   return npm?.endsWith('.js') ? [process.execPath, [npm]] : ['npm', []];
 }
 
-/** Says for which dependencies node_modules was filled. */
-const installedStamp = join(root, 'node_modules', '.ringraft-stamp');
+const readJson = (name) => JSON.parse(readFileSync(join(root, name), 'utf8'));
 
-const wantedDependencies = () => hashOf(['package-lock.json', 'package.json'].map((name) => join(root, name)));
-
-function installDependencies() {
-  const wanted = wantedDependencies();
-  if (readStamp(installedStamp) === wanted) return;
-  const [command, args] = npmCommand();
-  // Native code comes built. RocksDB's script would compile it for a quarter of an hour with newer versions of Node.
-  const quietly = ['--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'];
-  runQuietly('Installing dependencies', command, [...args, 'ci', ...quietly]);
-  writeFileSync(installedStamp, wanted);
+function declaredDependencies() {
+  const { dependencies, devDependencies } = readJson('package.json');
+  return { ...dependencies, ...devDependencies };
 }
 
-function* sources(directory) {
-  for (const entry of readdirSync(directory, { withFileTypes: true })) {
+/** `npm prune` and `npm install` remove the development dependencies under `NODE_ENV=production`, but leave the stamp. */
+const hasDependencies = () =>
+  Object.keys(declaredDependencies()).every((name) => existsSync(join(root, 'node_modules', name, 'package.json')));
+
+const dependenciesStamp = join(root, 'node_modules', '.ringraft-dependencies');
+
+// The lock file's entry '' describes this package itself.
+const dependenciesHash = () =>
+  hashOf([declaredDependencies(), { ...readJson('package-lock.json').packages, '': null }]);
+
+// Each step of the set-up resolves with the work that it has to do, or with undefined if its result is up to date.
+
+function dependencies() {
+  const hash = dependenciesHash();
+  if (readStamp(dependenciesStamp) === hash && hasDependencies()) return undefined;
+  return () => {
+    const [command, args] = npmCommand();
+    // These flags override NODE_ENV and npm's `omit`. The compilers' native code comes as optional dependencies.
+    const everything = ['--include=dev', '--include=optional', '--include=peer'];
+    // Native code comes built. RocksDB's script would compile it for a quarter of an hour with newer versions of Node.
+    const quietly = ['--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'];
+    runQuietly('Installing dependencies', command, [...args, 'ci', ...everything, ...quietly]);
+    writeFileSync(dependenciesStamp, hash);
+  };
+}
+
+/** The paths are relative to the checkout. */
+function* filesIn(directory, pattern) {
+  for (const entry of readdirSync(join(root, directory), { withFileTypes: true })) {
     const path = join(directory, entry.name);
     if (entry.isDirectory()) {
-      if (entry.name !== 'generated') yield* sources(path);
-    } else if (/\.(tsx?|proto|css|html|svg)$/.test(entry.name)) yield path;
+      if (entry.name !== 'generated') yield* filesIn(path, pattern);
+    } else if (pattern.test(entry.name)) yield path;
   }
 }
 
-function build() {
-  const stamp = join(root, 'dist', '.stamp');
-  const paths = [...sources(join(root, 'src')), ...sources(join(root, 'tests'))].sort();
-  const scripts = [
-    'build-proto',
-    'bundle',
-    'bundled-licences',
-    'declarations',
-    'generate-codecs',
-    'hide-regex-symbols',
-    'native-builds',
-  ].map((name) => `scripts/${name}.mjs`);
-  const fixed = ['tsconfig.json', 'tsconfig.pages.json', 'tsconfig.types.json', 'package-lock.json', ...scripts].map(
-    (name) => join(root, name),
-  );
-  const hash = createHash('sha256');
-  for (const path of [...paths, ...fixed]) {
-    const { mtimeMs, size } = statSync(path);
-    hash.update(`${path} ${mtimeMs} ${size}\n`);
-  }
-  const wanted = hash.digest('hex');
-  if (readStamp(stamp) === wanted) return;
-  // From nothing: what a deleted source left behind would still be run.
-  rmSync(join(root, 'dist'), { recursive: true, force: true });
-  runQuietly('Compiling messages', process.execPath, [join(root, 'scripts', 'build-proto.mjs')]);
-  const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
-  runQuietly('Compiling', process.execPath, [compiler, '-p', root]);
-  runQuietly('Compiling pages', process.execPath, [compiler, '-p', join(root, 'tsconfig.pages.json')]);
-  runQuietly('Bundling', process.execPath, [join(root, 'scripts', 'bundle.mjs')]);
-  runQuietly('Writing types', process.execPath, [compiler, '-p', join(root, 'tsconfig.types.json')]);
-  runQuietly('Gathering types', process.execPath, [join(root, 'scripts', 'declarations.mjs')]);
-  writeFileSync(stamp, wanted);
+/** Maps each path to a hash of the file's content. Unlike its time, that survives a copy into an image. */
+function versionsOf(paths) {
+  const versionOf = (path) =>
+    createHash('sha256')
+      .update(readFileSync(join(root, path)))
+      .digest('base64');
+  return Object.fromEntries([...paths].sort().map((path) => [path, versionOf(path)]));
+}
+
+const buildScripts = [
+  'build-proto',
+  'bundle',
+  'bundled-licences',
+  'declarations',
+  'generate-codecs',
+  'hide-regex-symbols',
+  'native-builds',
+].map((name) => `scripts/${name}.mjs`);
+
+const compilerConfigs = ['tsconfig.json', 'tsconfig.build.json', 'tsconfig.pages.json', 'tsconfig.types.json'];
+
+/** The build does not check types: `npm run typecheck` does. */
+function product() {
+  const dist = join(root, 'dist');
+  const stamp = join(dist, '.stamp');
+  const sources = filesIn('src', /\.(tsx?|proto|css|html|svg)$/);
+  const hash = hashOf(versionsOf([...sources, ...buildScripts, ...compilerConfigs, 'package-lock.json']));
+  if (readStamp(stamp) === hash) return undefined;
+  return () => {
+    // The output of a deleted source could otherwise still be run.
+    for (const name of existsSync(dist) ? readdirSync(dist) : []) {
+      if (name !== 'tests') rmSync(join(dist, name), { recursive: true });
+    }
+    const node = (what, ...args) => runQuietly(what, process.execPath, args);
+    const compile = (what, config) => node(what, 'node_modules/typescript/bin/tsc', '-p', config, '--noCheck');
+    node('Compiling messages', 'scripts/build-proto.mjs');
+    compile('Compiling', 'tsconfig.build.json');
+    compile('Compiling pages', 'tsconfig.pages.json');
+    node('Bundling', 'scripts/bundle.mjs');
+    compile('Writing types', 'tsconfig.types.json');
+    node('Gathering types', 'scripts/declarations.mjs');
+    writeFileSync(stamp, hash);
+  };
+}
+
+/** Each file of `tests` is compiled by itself, and only if it has changed. */
+function tests() {
+  const stamp = join(root, 'dist', 'tests', '.stamp');
+  const toolchain = hashOf(versionsOf(['tsconfig.json', 'package-lock.json']));
+  const files = versionsOf(filesIn('tests', /(?<!\.d)\.ts$/));
+  const current = JSON.stringify({ toolchain, files });
+  if (readStamp(stamp) === current) return undefined;
+  return async () => {
+    const previous = JSON.parse(readStamp(stamp) || '{}');
+    const compiled = previous.toolchain === toolchain ? previous.files : undefined;
+    // An interrupted step leaves no stamp, and the next one starts from nothing.
+    rmSync(compiled === undefined ? dirname(stamp) : stamp, { recursive: true, force: true });
+    for (const removed of Object.keys(compiled ?? {}).filter((path) => !(path in files))) {
+      for (const ending of ['js', 'js.map'])
+        rmSync(join(root, 'dist', removed.replace(/ts$/, ending)), { force: true });
+    }
+    say('Compiling tests ...');
+    const { build, stop } = await import('esbuild');
+    const entryPoints = Object.keys(files).filter((path) => files[path] !== compiled?.[path]);
+    await build({
+      absWorkingDir: root,
+      entryPoints,
+      outbase: '.',
+      outdir: 'dist',
+      platform: 'node',
+      target: 'es2022',
+      sourcemap: true,
+      sourcesContent: false,
+      logLevel: 'error',
+    }).catch(() => fail('Compiling tests failed'));
+    await stop();
+    writeFileSync(stamp, current);
+  };
 }
 
 /** As `kvctl up --install-nats` does. */
-async function installNatsServer() {
-  const { installNatsServer: install } = await import('../dist/src/tools/local-cluster/nats-server.js');
+async function server() {
+  const { installNatsServer, natsServerPath } = await import('../dist/src/tools/local-cluster/nats-server.js');
+  if (natsServerPath(process.env) !== undefined) return undefined;
+  return () => {
+    try {
+      installNatsServer(process.env, say);
+    } catch (error) {
+      fail(error.message);
+    }
+  };
+}
+
+/** Node has no `code` for EDQUOT, so errors are told apart by their numbers. */
+function adviceFor({ errno }) {
+  const { EACCES, EPERM, EROFS, ENOSPC, EDQUOT } = constants.errno;
+  if ([ENOSPC, EDQUOT].includes(-errno)) return 'The disk is full, or your quota is used up. Free some space.';
+  if (![EACCES, EPERM, EROFS].includes(-errno)) return undefined;
+  return 'The checkout is read-only for this user. Run `npm run build` as its owner, or copy it to a writable directory.';
+}
+
+/** A checkout that is up to date is only read, so it may be read-only. */
+async function runSteps(steps) {
   try {
-    install(process.env, say);
+    for (const step of steps) {
+      if ((await step()) === undefined) continue;
+      // Another set-up may have done the work by the time the lock is free.
+      await withLock(async () => (await step())?.());
+    }
   } catch (error) {
-    fail(error.message);
+    const advice = adviceFor(error);
+    if (advice === undefined) throw error;
+    fail(`Cannot set up ${root}: ${error.message}\n${advice}`);
   }
 }
 
 /** What `npm install` and `npm ci` end with, here and where this repository is installed by its address. */
 export async function prepare() {
   checkNode();
-  if (!existsSync(join(root, 'node_modules', 'typescript'))) {
-    say('Not built: that takes the development dependencies.');
+  if (!hasDependencies()) {
+    say('Not built, because the development dependencies are missing. `npm run build` installs them and builds.');
     return;
   }
   // npm has just installed them.
-  writeFileSync(installedStamp, wantedDependencies());
-  await withLock(build);
+  writeFileSync(dependenciesStamp, dependenciesHash());
+  await runSteps([product, tests]);
 }
 
 /** Everything this checkout needs to run; with `natsServer`, the server too. */
 export async function bootstrap({ natsServer = false } = {}) {
   checkNode();
-  await withLock(async () => {
-    installDependencies();
-    build();
-    if (natsServer) await installNatsServer();
-  });
+  await runSteps([dependencies, product, tests, ...(natsServer ? [server] : [])]);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

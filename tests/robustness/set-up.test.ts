@@ -1,0 +1,73 @@
+/**
+ * Goal: the set-up works on servers and in images, and repeats only the steps whose input has changed.
+ * Method: the real script, npm and esbuild in a small checkout, whose dependencies are local and whose build scripts are empty.
+ */
+import { spawnSync } from 'node:child_process';
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readdir } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import t from '#tap';
+import { packageRoot } from '../../src/base/index.js';
+
+const checkout = mkdtempSync(join(tmpdir(), 'ringraft set-up '));
+t.teardown(() => rmSync(checkout, { recursive: true }));
+
+function write(path: string, text: string): void {
+  mkdirSync(dirname(join(checkout, path)), { recursive: true });
+  writeFileSync(join(checkout, path), text);
+}
+
+function run(command: string, args: readonly string[], variables: object = {}) {
+  // `npm test` passes on the location of this project in its variables.
+  const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('npm_')));
+  const env = { ...inherited, npm_config_offline: 'true', npm_config_update_notifier: 'false', ...variables };
+  const { status, stderr } = spawnSync(command, args, { cwd: checkout, env, encoding: 'utf8', timeout: 120_000 });
+  return { status, stderr };
+}
+
+const setUp = (variables: object = {}) => run(process.execPath, ['scripts/bootstrap.mjs'], variables);
+
+for (const name of await readdir(join(packageRoot(), 'scripts'))) write(`scripts/${name}`, '');
+for (const name of await readdir(packageRoot())) if (name.startsWith('tsconfig')) write(name, '{}');
+write('scripts/bootstrap.mjs', readFileSync(join(packageRoot(), 'scripts', 'bootstrap.mjs'), 'utf8'));
+write('tools/typescript/package.json', '{"name":"typescript","version":"1.0.0"}');
+write('tools/typescript/bin/tsc', "require('node:fs').mkdirSync('dist', { recursive: true });");
+write('tools/esbuild/package.json', '{"name":"esbuild","version":"1.0.0","type":"module","main":"index.js"}');
+write('tools/esbuild/index.js', `export * from '${import.meta.resolve('esbuild')}';`);
+write('package.json', '{"devDependencies":{"typescript":"file:tools/typescript","esbuild":"file:tools/esbuild"}}');
+for (const path of ['src/index.ts', 'tests/one.ts', 'tests/two.ts']) write(path, 'export const value: number = 1;');
+run('npm', ['install', '--package-lock-only', '--no-audit']);
+
+t.test('development dependencies are installed in production, and again after they were pruned', async (t) => {
+  const compiler = join(checkout, 'node_modules', 'typescript');
+  t.match(setUp({ NODE_ENV: 'production' }), { status: 0, stderr: /Installing.*Bundling.*Compiling tests/s });
+  rmSync(compiler);
+  t.same(setUp({ npm_config_omit: 'dev' }), { status: 0, stderr: 'Installing dependencies ...\n' });
+  t.ok(existsSync(compiler));
+});
+
+t.test('a change of a test does not rebuild the product, and a removed test leaves no output', async (t) => {
+  write('tests/one.ts', 'export const value: number = 2;');
+  rmSync(join(checkout, 'tests', 'two.ts'));
+  t.same(setUp(), { status: 0, stderr: 'Compiling tests ...\n' });
+  t.match(readFileSync(join(checkout, 'dist', 'tests', 'one.js'), 'utf8'), 'value = 2');
+  t.notOk(existsSync(join(checkout, 'dist', 'tests', 'two.js')));
+  write('src/index.ts', 'export const value: number = 2;');
+  t.match(setUp(), { status: 0, stderr: /Bundling.*Gathering types \.\.\.\n$/s });
+});
+
+t.test('a read-only checkout works if it is built, and says what to do if it is not', async (t) => {
+  // Permissions do not hold for root.
+  const asUser = [
+    '--import',
+    'data:text/javascript,if (process.getuid() === 0) process.setuid(65534)',
+    'scripts/bootstrap.mjs',
+  ];
+  run('chmod', ['-R', 'a+rX', '.']);
+  chmodSync(checkout, 0o555);
+  t.teardown(() => chmodSync(checkout, 0o755));
+  t.same(run(process.execPath, asUser), { status: 0, stderr: '' });
+  write('src/index.ts', 'export const value: number = 3;');
+  t.match(run(process.execPath, asUser), { status: 1, stderr: /^Cannot set up .*EACCES.*\nThe checkout is read-only/ });
+});

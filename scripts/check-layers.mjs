@@ -41,6 +41,9 @@ function untidy(path, text, say) {
   if (name.endsWith('.test.ts') && /^import test\b.* from 'ava'/m.test(text)) {
     say("imports ava directly, which a suite cannot share: import test from '#ava'");
   }
+  if (name.endsWith('.test.ts') && /^import t\b.* from 'tap'/m.test(text)) {
+    say("imports tap directly, which a worker cannot share: import t from '#tap'");
+  }
 }
 
 /** Matches a seed, or a seeded generator, that is initialized from the time or the process id. */

@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { isRunning, readState } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, type RunResult, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';

@@ -9,7 +9,7 @@ import { once } from 'node:events';
 import { cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { freePorts } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, kvdPath, type RunResult, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';

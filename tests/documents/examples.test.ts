@@ -16,7 +16,7 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { examplesOf } from './blocks.js';
 import { type Page, PageRun } from './page.js';

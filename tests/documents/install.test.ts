@@ -3,7 +3,7 @@
  * directories, and used as their users do. (An install from a git address: install-git.test.ts.)
  */
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { packageRoot } from '../../src/base/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import {

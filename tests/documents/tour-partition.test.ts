@@ -4,7 +4,7 @@
  */
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { connect } from '../../src/client/connection/index.js';
 import { type Cut, showPartition } from '../../src/tools/cli/quickstart/partition.js';
 import { isRunning, type LocalState, readState, serversOf } from '../../src/tools/local-cluster/index.js';

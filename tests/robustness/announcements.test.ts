@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NatsConnection } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { SecureCluster } from '../support/secure-cluster.js';

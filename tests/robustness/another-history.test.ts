@@ -3,7 +3,7 @@
  * Method: a real node, whose data directory is put back and then removed; each time another bucket gets the id that the client knows.
  */
 import { cpSync, rmSync } from 'node:fs';
-import t from 'tap';
+import t from '#tap';
 import { allNew, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 

@@ -7,7 +7,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { ClusterView, ManagerRequest, NodeView, ShardStatus } from '../../src/protocol/wire/index.js';
 import { kvdPath, runProgram, TestCluster } from '../support/cluster.js';

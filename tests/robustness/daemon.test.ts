@@ -2,7 +2,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { kvdPath, runProgram, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 

@@ -5,7 +5,7 @@
  * product's methods and options are compared with the test's own tables, so that a new one fails this test until it is
  * added there.
  */
-import t from 'tap';
+import t from '#tap';
 import { openCluster, runDoors } from '../support/doors/run.js';
 import { surfaceOf } from '../support/doors/surface.js';
 import { faultsOutsideModel } from '../support/doors/unmodelled.js';

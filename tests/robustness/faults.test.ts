@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '#tap';
 import { isRunning } from '../../src/tools/local-cluster/process-facts.js';
 import { type LocalNode, readState } from '../../src/tools/local-cluster/state.js';
 import { kvctlPath, type RunResult, runProgram } from '../support/cluster.js';

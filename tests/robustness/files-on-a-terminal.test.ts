@@ -5,7 +5,7 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { kvctlPath } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { inDirectory } from '../support/temporary-directory.js';

@@ -4,7 +4,7 @@
  * Method: a real cluster, and requests with a timeout of one second over one plain NATS connection.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';

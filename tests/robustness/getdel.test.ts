@@ -1,6 +1,6 @@
 /** Goal: getdel removes a value permanently and returns it to exactly one caller, through every API. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import { type BusMessage, connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';

@@ -5,7 +5,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect as connectNats, type NatsConnection } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { bytes, connect } from '../../src/client/sdk/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';

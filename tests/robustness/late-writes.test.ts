@@ -5,7 +5,7 @@
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import type { NodeId } from '../../src/base/index.js';
 import { runBucketCommand } from '../../src/client/admin/index.js';
 import { connect } from '../../src/client/connection/index.js';

@@ -6,7 +6,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { isRingraftError } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import { connectClient, type KeyClient } from '../../src/client/direct/index.js';

@@ -1,6 +1,6 @@
 /** Goal: a key stays on its lease, or is left out and counted, where leases meet a TTL, watches, exports, edits and restores. */
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { systemClock } from '../../src/base/index.js';
 import { connect } from '../../src/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';

@@ -4,7 +4,7 @@
  * Method: one real node with `--memory`. Each row of the page has a case in tests/support/limits, which runs in a bucket of its own.
  */
 import { readFileSync } from 'node:fs';
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { dataCases } from '../support/limits/data-cases.js';
 import { featureCases } from '../support/limits/feature-cases.js';

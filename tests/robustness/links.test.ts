@@ -5,7 +5,7 @@
  */
 import { statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { bridge, oneWay, slowConsumer, split } from '../../src/tools/faults/index.js';
 import { BrokerCluster, nodes, planned, timed, unheard, until } from '../support/broker-cluster.js';

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { kvctlPath, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl } from '../support/kvctl.js';

@@ -5,7 +5,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { runningProcesses } from '../../src/tools/cli/parts/process-table.js';
 import { kvctlPath, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';

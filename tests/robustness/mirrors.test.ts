@@ -4,7 +4,7 @@
  * Method: three real single-node clusters with the same name. The address of the source is a proxy that can be
  * redirected to another cluster.
  */
-import t from 'tap';
+import t from '#tap';
 import { systemClock } from '../../src/base/index.js';
 import { fetchBucket } from '../../src/client/admin/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';

@@ -4,7 +4,7 @@
  * all that it wrote.
  */
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import {
   type NodeFaults,

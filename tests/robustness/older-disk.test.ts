@@ -3,7 +3,7 @@
  * Method: the copy is put back while the node is down. Afterwards another node is killed, so that every read needs what was rebuilt.
  */
 import { cpSync, rmSync } from 'node:fs';
-import t from 'tap';
+import t from '#tap';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { missingKeys } from '../support/missing-keys.js';
 import { readyCluster } from '../support/ready-cluster.js';

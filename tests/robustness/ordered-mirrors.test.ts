@@ -7,7 +7,7 @@
 import { jetstream, jetstreamManager } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect, headers } from '@nats-io/transport-node';
-import t from 'tap';
+import t from '#tap';
 import { fetchBucket } from '../../src/client/admin/index.js';
 import { updatesOnlyHeader, versionsHeader, type WatchedSequence } from '../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';

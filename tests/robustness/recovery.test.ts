@@ -3,7 +3,7 @@
  * Method: the lost nodes are those of one shard. The expected keys follow from their ring positions. docs/disasters.md has two of three.
  */
 import { rmSync } from 'node:fs';
-import t from 'tap';
+import t from '#tap';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import type { MapShard } from '../../src/protocol/wire/index.js';

@@ -3,7 +3,7 @@
  * it to them. Method: `kvctl init --secure` writes one application with a whole bucket and one with a key prefix. Both,
  * and an administrator with the direct client, run the same checks on one cluster.
  */
-import t from 'tap';
+import t from '#tap';
 import { connectRequests } from '../../src/client/api/index.js';
 import { connectClient, type KeyClient } from '../../src/client/direct/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';

@@ -6,7 +6,7 @@ import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { packageRoot } from '../../src/base/index.js';
 import { S3Connection } from '../../src/tools/backup-targets/s3-connection.js';
 import { s3PlaceIn } from '../../src/tools/backup-targets/s3-place.js';

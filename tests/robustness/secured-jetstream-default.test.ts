@@ -1,5 +1,5 @@
 /** Goal: without a domain, a JetStream KV program has the rights of its login, and cannot remove its bucket. */
-import t from 'tap';
+import t from '#tap';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { connectNats, LeafLink } from '../../src/protocol/transport/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';

@@ -9,7 +9,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { connect as connectSocket } from 'node:net';
 import { join } from 'node:path';
 import { headers, type KV, type Msg, type NatsConnection } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { Kvm } from '../../src/client/nats-kv/index.js';
 import { endpoints } from '../../src/node/api/endpoints.js';
 import { loadConfig } from '../../src/protocol/config/index.js';

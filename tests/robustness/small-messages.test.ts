@@ -5,7 +5,7 @@
 import { rmSync } from 'node:fs';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { levelFor, maxLevelVariable } from '../../src/base/index.js';
 import { Kvm } from '../../src/client/nats-kv/index.js';
 import { mapSubject } from '../../src/protocol/wire/index.js';

@@ -9,7 +9,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import { connectRequests } from '../../src/client/api/index.js';
 import { connectClient, type KeyClient, provenMs } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';

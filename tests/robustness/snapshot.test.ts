@@ -2,7 +2,7 @@
  * Goal: a node that was down for longer than the logs reach back catches up by snapshots, and then counts towards the
  * majority.
  */
-import t from 'tap';
+import t from '#tap';
 import { systemShardId } from '../../src/base/index.js';
 import { allLed, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';

@@ -3,7 +3,7 @@
  * reported by name, and blocks neither a node nor `kvctl`. Method: such a stream is created before the node starts.
  */
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';

@@ -5,7 +5,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { connectRequests } from '../../src/client/api/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';

@@ -1,28 +1,22 @@
-/** Finds test files and runs them in processes: each tap file alone, and ava files in suites. */
-import { spawn } from 'node:child_process';
+/** Finds test files and runs them in processes: ava files in suites, and tap files on workers. */
+import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
-import { constants, getPriority, setPriority, tmpdir } from 'node:os';
-import { join, relative, resolve } from 'node:path';
+import { tmpdir } from 'node:os';
+import { dirname, join, relative, resolve } from 'node:path';
+import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
 import { packageRoot } from '../../src/base/index.js';
 import { withoutAws } from '../support/aws-environment.js';
 import { testSeed } from '../support/seed.js';
-import { avaOutcome, type Ended, type Outcome, tapOutcome } from './outcome.js';
+import { AvaOutput, type FileEnd, type FileOutcome, fileEndIn, type Outcome, tapOutcome } from './outcome.js';
 
-export type Job = () => Promise<Outcome>;
+/** A job with several files reports each to `onFile` as soon as it ends. */
+export type Job = (onFile?: (file: FileOutcome) => void) => Promise<Outcome>;
 
 const root = packageRoot();
 
 /** This directory does not exist, so the AWS SDK finds no profile in it. */
 const awsHome = join(tmpdir(), `ringraft-no-aws-${process.pid}`);
-
-/** Fixed, so that the same files share a process on every machine. */
-const maxSuites = 4;
-
-/**
- * Suites are CPU-bound, while cluster tests depend on timers. With a lower priority, suites use only the CPU time that
- * the clusters leave.
- */
-const suiteNiceness = 10;
 
 /**
  * The compiled test files that `target` names. It is a directory or a file, relative to the checkout or to `tests`. The
@@ -40,53 +34,102 @@ export function testFilesOf(target: string): readonly string[] {
     .sort();
 }
 
-function run(args: readonly string[], env: NodeJS.ProcessEnv = {}, niceness = 0): Promise<Ended> {
-  const startedMs = performance.now();
+type TestProcess = { readonly child: ChildProcess; readonly exited: Promise<number>; onLine: (line: string) => void };
+
+function start(args: readonly string[], env: NodeJS.ProcessEnv, channel: 'ipc' | 'ignore'): TestProcess {
   const child = spawn(process.execPath, args, {
     cwd: root,
     // All files get the same seed, even if it is random.
     env: { ...withoutAws(process.env, awsHome), TEST_SEED: String(testSeed), ...env },
-    stdio: ['ignore', 'pipe', 'pipe'],
+    stdio: ['ignore', 'pipe', 'pipe', channel],
   });
-  if (child.pid !== undefined)
-    setPriority(child.pid, Math.min(getPriority() + niceness, constants.priority.PRIORITY_LOW));
-  let output = '';
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.setEncoding('utf8').on('data', (text: string) => {
-      output += text;
-    });
+  const exited = new Promise<number>((done, fail) => child.on('error', fail).on('close', (code) => done(code ?? 1)));
+  const started: TestProcess = { child, exited, onLine() {} };
+  for (const input of [child.stdout, child.stderr] as Readable[]) {
+    createInterface({ input }).on('line', (line) => started.onLine(line));
   }
-  return new Promise((done, fail) => {
-    child.on('error', fail);
-    child.on('close', (code) => done({ output, code: code ?? 1, durationMs: performance.now() - startedMs }));
-  });
+  return started;
 }
 
-const usesTap = (path: string): boolean => /^import .* from ['"]tap['"]/m.test(readFileSync(join(root, path), 'utf8'));
+const usesTap = (path: string): boolean => /^import .* from ['"]#tap['"]/m.test(readFileSync(join(root, path), 'utf8'));
 
-/** tap is used as a library, since its runner loads a plug-in that does not work with TypeScript 7. */
+/** A long test gains nothing from sharing a process, and would hold up the files behind it. */
+const isLong = (path: string): boolean => path.startsWith('dist/tests/long/');
+
+/** Tests make much short-lived garbage, and a larger young generation collects it less often. */
+const workerArguments = [
+  '--enable-source-maps',
+  '--min-semi-space-size=32',
+  '--max-semi-space-size=32',
+  'dist/tests/runner/tap-worker.js',
+];
+
+/** The workers that wait for their next file. */
+const idleWorkers: TestProcess[] = [];
+
+/** A worker is reused only after a file has passed, so that one failure causes no others. */
 const tapJob =
   (path: string): Job =>
-  async () =>
-    tapOutcome(path, await run(['--enable-source-maps', path]));
+  async () => {
+    const startedMs = performance.now();
+    const worker = idleWorkers.pop() ?? start(workerArguments, {}, 'ipc');
+    let output = '';
+    const end = await new Promise<FileEnd>((done, fail) => {
+      worker.onLine = (line) => {
+        const end = fileEndIn(line);
+        if (end === undefined) output += `${line}\n`;
+        else done(end);
+      };
+      worker.exited.then((code) => done({ path, code: code || 1, durationMs: 0, cpuMs: 0 }), fail);
+      // If the worker has died, `exited` reports it.
+      worker.child.send(path, () => {});
+    });
+    const outcome = tapOutcome(output, { ...end, durationMs: performance.now() - startedMs });
+    if (outcome.report === '' && !isLong(path)) idleWorkers.push(worker);
+    else dismiss(worker);
+    return outcome;
+  };
+
+function dismiss({ child }: TestProcess): void {
+  if (child.connected) child.disconnect();
+}
+
+export function dismissWorkers(): void {
+  for (const worker of idleWorkers.splice(0)) dismiss(worker);
+}
 
 export function suiteJob(name: string, paths: readonly string[]): Job {
   const ava = join(root, 'node_modules', 'ava', 'entrypoints', 'cli.mjs');
-  const args = [ava, '--no-color', '--', ...paths];
-  return async () => avaOutcome(name, paths, await run(args, { TEST_SUITE: name }, suiteNiceness));
+  return async (onFile) => {
+    const output = new AvaOutput(paths);
+    const suite = start([ava, '--no-color', '--', ...paths], { TEST_SUITE: name }, 'ignore');
+    suite.onLine = (line) => {
+      const file = output.read(line);
+      if (file !== undefined) onFile?.(file);
+    };
+    return output.outcome(name, await suite.exited);
+  };
 }
 
+/**
+ * The files of one directory of `tests`, or of `tests/unit`, form a suite. They run the same code, which is then
+ * optimised only once, and a new file moves no other file to another suite.
+ */
+function suiteOf(path: string): string {
+  if (isLong(path)) return path;
+  const [tier = '', area = ''] = relative('dist/tests', dirname(path)).split('/');
+  return tier === 'unit' ? join(tier, area) : tier;
+}
+
+/** The largest suites come first, so that the run does not end with one busy core. */
 export function jobsFor(paths: readonly string[]): {
   readonly suites: readonly Job[];
   readonly systems: readonly Job[];
 } {
   const avaPaths = paths.filter((path) => !usesTap(path));
-  const count = Math.min(maxSuites, avaPaths.length);
-  const suites = Array.from({ length: count }, (_, suite) =>
-    suiteJob(
-      `suite ${suite + 1}`,
-      avaPaths.filter((_path, at) => at % count === suite),
-    ),
-  );
+  const suites = [...new Set(avaPaths.map(suiteOf))]
+    .map((name) => ({ name, files: avaPaths.filter((path) => suiteOf(path) === name) }))
+    .sort((a, b) => b.files.length - a.files.length)
+    .map(({ name, files }) => suiteJob(name, files));
   return { suites, systems: paths.filter(usesTap).map(tapJob) };
 }

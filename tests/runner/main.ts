@@ -1,40 +1,35 @@
 /**
  * `npm test [-- TARGET ...]`: runs the tests in these directories or files of `tests`; docs/testing.md has the tiers. Prints a line for each
- * file, then what failed, the slowest files and `N passed, M failed`. Exit codes: 0 all passed, 1 a test failed or none ran, 2 usage.
+ * file with its duration and CPU time, then what failed, the costliest files and `N passed, M failed`. Exit codes: 0 all passed, 1 a test failed or none ran, 2 usage.
  */
-import { availableParallelism } from 'node:os';
 import { testSeed } from '../support/seed.js';
-import { type Job, jobsFor, testFilesOf } from './jobs.js';
+import { dismissWorkers, type Job, jobsFor, testFilesOf } from './jobs.js';
 import type { FileOutcome, Outcome } from './outcome.js';
+import { runAll } from './scheduler.js';
 import { defaultTargets } from './tiers.js';
 
-const slowestShown = 10;
-
-/** One more job than cores, because a system test spends part of its time waiting. */
-const maxSystemJobs = Math.min(availableParallelism() + 1, 8);
+const costliestShown = 10;
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`);
 const sourceOf = (path: string): string => path.replace(/^dist\/(.*)\.js$/, '$1.ts');
 const secondsOf = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(6)} s`;
 
-function lineOf({ path, passed, failed, skipped, durationMs }: FileOutcome): string {
+function lineOf({ path, passed, failed, skipped, durationMs, cpuMs }: FileOutcome): string {
   const verdict = failed > 0 ? 'FAIL' : passed > 0 ? 'ok  ' : skipped > 0 ? 'skip' : 'none';
-  return `${verdict} ${secondsOf(durationMs)}  ${sourceOf(path)}${skipped > 0 ? ` (${skipped} skipped)` : ''}`;
+  return `${verdict} ${secondsOf(durationMs)} ${secondsOf(cpuMs)} CPU  ${sourceOf(path)}${skipped > 0 ? ` (${skipped} skipped)` : ''}`;
 }
 
-async function runAll(jobs: readonly Job[], lanes: number): Promise<readonly Outcome[]> {
-  const waiting = [...jobs];
-  const outcomes: Outcome[] = [];
-  const lane = async (): Promise<void> => {
-    for (let job = waiting.shift(); job !== undefined; job = waiting.shift()) {
-      const outcome = await job();
-      for (const file of outcome.files) print(lineOf(file));
-      outcomes.push(outcome);
-    }
+const printing = (job: Job) => async (): Promise<Outcome> => {
+  const printed = new Set<FileOutcome>();
+  const printOnce = (file: FileOutcome): void => {
+    if (!printed.has(file)) print(lineOf(file));
+    printed.add(file);
   };
-  await Promise.all(Array.from({ length: lanes }, lane));
-  return outcomes;
-}
+  const outcome = await job(printOnce);
+  outcome.files.forEach(printOnce);
+  process.stdout.write(outcome.report);
+  return outcome;
+};
 
 async function main(targets: readonly string[]): Promise<number> {
   const empty = targets.find((target) => testFilesOf(target).length === 0);
@@ -47,16 +42,18 @@ async function main(targets: readonly string[]): Promise<number> {
   print(`Node ${process.versions.node}, TEST_SEED=${testSeed}`);
   const startedMs = performance.now();
   const { suites, systems } = jobsFor([...new Set(targets.flatMap(testFilesOf))]);
-  const outcomes = (await Promise.all([runAll(suites, suites.length), runAll(systems, maxSystemJobs)])).flat();
+  const outcomes = await runAll({ computing: suites.map(printing), waiting: systems.map(printing) });
+  dismissWorkers();
 
   const files = outcomes.flatMap((outcome) => outcome.files);
-  const total = (count: 'passed' | 'failed' | 'skipped'): number => files.reduce((sum, file) => sum + file[count], 0);
-  for (const { report } of outcomes) process.stdout.write(report);
-  print('\nSlowest files:');
-  for (const { path, durationMs } of files.toSorted((a, b) => b.durationMs - a.durationMs).slice(0, slowestShown)) {
-    print(`${secondsOf(durationMs)}  ${sourceOf(path)}`);
-  }
-  print(`\nTests took ${Math.round((performance.now() - startedMs) / 1000)} s with TEST_SEED=${testSeed}.`);
+  const total = (count: 'passed' | 'failed' | 'skipped' | 'cpuMs'): number =>
+    files.reduce((sum, file) => sum + file[count], 0);
+  print('\nFiles with the most CPU time:');
+  for (const file of files.toSorted((a, b) => b.cpuMs - a.cpuMs).slice(0, costliestShown)) print(lineOf(file));
+  // Failures are repeated, because the end of a long log is often all that is kept.
+  if (outcomes.length > 1) for (const { report } of outcomes) process.stdout.write(report);
+  const [seconds, cpuSeconds] = [performance.now() - startedMs, total('cpuMs')].map((ms) => Math.round(ms / 1000));
+  print(`\nTests took ${seconds} s, and ${cpuSeconds} s of CPU time, with TEST_SEED=${testSeed}.`);
   print(
     `${total('passed')} passed, ${total('failed')} failed${total('skipped') > 0 ? `, ${total('skipped')} skipped` : ''}`,
   );

@@ -1,11 +1,7 @@
 /** Parses the output of a test process into counts per file and a failure report. */
-export type FileOutcome = {
-  readonly path: string;
-  passed: number;
-  failed: number;
-  skipped: number;
-  durationMs: number;
-};
+import type { Usage } from './usage.js';
+
+export type FileOutcome = Usage & { readonly path: string; passed: number; failed: number; skipped: number };
 
 export type Outcome = {
   readonly files: readonly FileOutcome[];
@@ -13,21 +9,26 @@ export type Outcome = {
   readonly report: string;
 };
 
-export type Ended = { readonly output: string; readonly code: number; readonly durationMs: number };
+/** What a test process prints after each file. `code` is the exit code that a tap file would have had alone. */
+export type FileEnd = Usage & { readonly path: string; readonly code?: number };
 
 /** Separates a file's path from a test's title in a suite. */
 export const titleSeparator = ' › ';
+export const endTitle = '(end of file)';
 
-const emptyOutcome = (path: string): FileOutcome => ({ path, passed: 0, failed: 0, skipped: 0, durationMs: 0 });
-
-const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
-
-/** ava ends the line of a test that took 100 ms or more with a duration such as `(1m 3.5s)`. */
-function durationOf(line: string): number {
-  const [, text = ''] = / \(((?:[\d.]+(?:ms|s|m|h) ?)+)\)$/.exec(line) ?? [];
-  const parts = [...text.matchAll(/([\d.]+)(ms|s|m|h)/g)];
-  return parts.reduce((sum, [, number, unit = '']) => sum + Number(number) * (unitMs[unit] ?? 0), 0);
+export function fileEndIn(line: string): FileEnd | undefined {
+  const [before, json] = line.split(`${endTitle} {`);
+  return json !== undefined && /^[ ℹ]*$/.test(before ?? '') ? JSON.parse(`{${json}`) : undefined;
 }
+
+const emptyOutcome = (path: string): FileOutcome => ({
+  path,
+  passed: 0,
+  failed: 0,
+  skipped: 0,
+  durationMs: 0,
+  cpuMs: 0,
+});
 
 /** A process that exits abnormally has failed, whatever its tests report. So has a file that ran no test. */
 function judged(name: string, files: FileOutcome[], code: number, details: string): Outcome {
@@ -42,23 +43,40 @@ function judged(name: string, files: FileOutcome[], code: number, details: strin
   };
 }
 
-export function avaOutcome(name: string, paths: readonly string[], { output, code }: Ended): Outcome {
-  const files = paths.map(emptyOutcome);
-  const testLine = new RegExp(`^ *(✔|✘ \\[fail\\]:|- \\[skip\\]) (\\S+)${titleSeparator}.*\\n`, 'gm');
-  for (const [line, mark = '', path] of output.matchAll(testLine)) {
-    const file = files.find((one) => one.path === path);
-    if (file === undefined) continue;
-    file[mark === '✔' ? 'passed' : mark.startsWith('✘') ? 'failed' : 'skipped']++;
-    file.durationMs += durationOf(line.trimEnd());
+const avaTestLine = new RegExp(`^ *(✔|✘ \\[fail\\]:|- \\[skip\\]) (\\S+)${titleSeparator}(.*)`);
+
+/** Reads the output of a suite line by line. */
+export class AvaOutput {
+  private readonly files: Map<string, FileOutcome>;
+  private text = '';
+
+  constructor(paths: readonly string[]) {
+    this.files = new Map(paths.map((path) => [path, emptyOutcome(path)]));
   }
-  return judged(name, files, code, output.replace(/^ *✔ .*\n(?: {4}.*\n)*/gm, ''));
+
+  /** Returns the file that this line ends, if any. */
+  read(line: string): FileOutcome | undefined {
+    this.text += `${line}\n`;
+    const end = fileEndIn(line);
+    const [, mark = '', path = end?.path, title = ''] = avaTestLine.exec(line) ?? [];
+    const file = this.files.get(path ?? '');
+    if (file === undefined || title.startsWith(endTitle)) return undefined;
+    if (end !== undefined) return Object.assign(file, end);
+    file[mark === '✔' ? 'passed' : mark.startsWith('✘') ? 'failed' : 'skipped']++;
+    return undefined;
+  }
+
+  outcome(name: string, code: number): Outcome {
+    return judged(name, [...this.files.values()], code, this.text.replace(/^ *✔ .*\n(?: {4}.*\n)*/gm, ''));
+  }
 }
 
-export function tapOutcome(path: string, { output, code, durationMs }: Ended): Outcome {
+/** In the output of a worker, the file is a subtest and its tests are indented once. */
+export function tapOutcome(output: string, { code = 1, ...end }: FileEnd): Outcome {
   const count = (pattern: RegExp): number => [...output.matchAll(pattern)].length;
-  const skipped = count(/^ok .* # SKIP/gm);
-  const file = { path, passed: count(/^ok /gm) - skipped, failed: count(/^not ok /gm), skipped, durationMs };
-  const failures = output.split(/^(?=# Subtest: )/m).filter((part) => /^not ok /m.test(part));
-  const details = (failures.length > 0 ? failures.join('') : output).replace(/^ +ok .*\n/gm, '');
-  return judged(path, [file], code, details);
+  const skipped = count(/^ {4}ok .* # SKIP/gm);
+  const file = { ...end, passed: count(/^ {4}ok /gm) - skipped, failed: count(/^ {4}not ok /gm), skipped };
+  const failures = output.split(/^(?= {4}# Subtest: )/m).filter((part) => /^ *not ok /m.test(part));
+  const details = (failures.length > 0 ? failures.join('') : output).replace(/^ {5,}ok .*\n/gm, '');
+  return judged(end.path, [file], code, details);
 }

@@ -1,8 +1,8 @@
 /**
- * A real cluster for system tests: one nats-server, N kvd processes, temporary directories, free loopback ports.
- * Everything it starts it stops, by process id.
+ * A real cluster for tests: one nats-server, and nodes with temporary directories. A node is a kvd process, or runs in
+ * the test's process, which costs a fraction. The cluster stops everything that it has started.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -13,8 +13,11 @@ import { initHash } from '../../src/protocol/ring/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';
 import { smallNodeSettings } from '../../src/tools/local-cluster/processes.js';
+import { InProcessNode } from './in-process-node.js';
 import { type KvctlOptions, kvctl, type RunResult } from './kvctl.js';
 import { type NatsServer, startNatsServer } from './nats-server.js';
+import { checkSettled } from './settled.js';
+import { TestProcess } from './test-process.js';
 import { until } from './until.js';
 
 const distribution = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
@@ -47,17 +50,21 @@ export function runProgram(
   });
 }
 
-export type NodeProcess = {
-  readonly child: ChildProcess;
-  readonly log: string[];
-  readonly exited: Promise<number | null>;
-};
+export type NodeProcess = TestProcess | InProcessNode;
+
+type Settings = Readonly<Record<string, unknown>>;
+
+/** Long enough for a busy machine. It only ends a call that hangs. */
+const defaultTimeoutMs = 60_000;
 
 export type TestClusterOptions = {
   readonly nodes?: number;
   readonly shards?: number;
-  readonly settings?: Readonly<Record<string, unknown>>;
-  /** Environment variables for the nodes, in addition to those of this process. */
+  /** Added to the cluster's configuration. */
+  readonly settings?: Settings | ((nats: NatsServer) => Settings);
+  /** All nodes, or those with these ids, run in this process. They can be stopped and restarted, but not killed or paused. */
+  readonly inProcess?: true | readonly string[];
+  /** Environment variables for the kvd processes, in addition to those of this process. */
   readonly environment?: Readonly<Record<string, string>>;
   /** The kvd of another build. */
   readonly kvd?: string;
@@ -97,20 +104,20 @@ export class TestCluster {
           { name: 'other', id: 2 },
         ],
         dataDirectory: 'data',
-        ...options.settings,
+        ...(typeof options.settings === 'function' ? options.settings(nats) : options.settings),
       }),
     );
   }
 
-  /** A cluster of this build is ready once it has the newest feature level. Another build has a different level. */
+  /** Resolves once the cluster has settled, or once `isReady` holds. Of another build's nodes it asks only for leaders. */
   static async start(
     options: TestClusterOptions = {},
-    isReady = (options.kvd ?? process.env.RINGRAFT_KVD) === undefined ? allNew : allLed,
+    isReady = (options.kvd ?? process.env.RINGRAFT_KVD) === undefined ? undefined : allLed,
   ): Promise<TestCluster> {
     const cluster = await TestCluster.create(options);
     for (const id of cluster.nodeIds) cluster.startNode(id);
     try {
-      await cluster.untilLed(isReady);
+      await (isReady === undefined ? cluster.untilSettled() : cluster.untilLed(isReady));
     } catch (error) {
       // The caller has no cluster yet that it could stop.
       await cluster.stop();
@@ -155,21 +162,23 @@ export class TestCluster {
 
   private startProcess(id: string, args: readonly string[], output: number | 'pipe' = 'pipe'): NodeProcess {
     const env = { ...smallNodeSettings, ...process.env, ...this.options.environment };
-    const all = [this.kvd ?? env.RINGRAFT_KVD ?? kvdPath, ...args, '--log-format', 'json'];
-    const child = spawn(process.execPath, all, { stdio: ['ignore', output, output], env });
-    const log: string[] = [];
-    child.stdout?.on('data', (bytes: Buffer) => log.push(bytes.toString()));
-    child.stderr?.on('data', (bytes: Buffer) => log.push(bytes.toString()));
-    const exited = new Promise<number | null>((resolve) => child.on('close', (code) => resolve(code)));
-    const node = { child, log, exited };
+    const { inProcess = [] } = this.options;
+    const kvd = this.kvd ?? env.RINGRAFT_KVD;
+    const node =
+      kvd === undefined && (inProcess === true || inProcess.includes(id))
+        ? new InProcessNode(args, env)
+        : new TestProcess(process.execPath, [kvd ?? kvdPath, ...args, '--log-format', 'json'], env, output);
     this.processes.set(id, node);
     return node;
   }
 
   /** The id of the node's latest process, or undefined once that has exited. */
   pidOf(id: string): number | undefined {
-    const child = this.processes.get(id)?.child;
-    return child === undefined || child.exitCode !== null || child.signalCode !== null ? undefined : child.pid;
+    const node = this.processes.get(id);
+    if (node?.isRunning) return node.child.pid;
+    // The test has now seen the exit.
+    void node?.exited;
+    return undefined;
   }
 
   logOf(id: string): string {
@@ -180,31 +189,55 @@ export class TestCluster {
   async signal(id: string, signal: NodeJS.Signals): Promise<number | null> {
     const node = this.processes.get(id);
     if (node === undefined) throw new Error(`no such node: ${id}`);
-    node.child.kill(signal);
-    const code = await node.exited;
-    const { signalCode } = node.child;
-    if (signalCode !== null && signalCode !== signal)
-      throw new Error(`${id} crashed with ${signalCode}:\n${this.logOf(id).slice(-3000)}`);
-    return code;
+    return node.signal(signal);
   }
 
-  async client(timeoutMs = this.options.timeoutMs ?? 10_000): Promise<RingraftClient> {
-    const bus = await connectNats({ servers: [this.nats.url], name: 'test' }, ['client']);
-    const client = await connectClient(bus, { cluster: 'test', timeoutMs, ownsBus: true });
+  private async connect(name: string, timeoutMs: number): Promise<RingraftClient> {
+    const bus = await connectNats({ servers: [this.nats.url], name }, ['client']);
+    return connectClient(bus, { cluster: 'test', timeoutMs, ownsBus: true });
+  }
+
+  async client(timeoutMs = this.options.timeoutMs ?? defaultTimeoutMs): Promise<RingraftClient> {
+    const client = await this.connect('test', timeoutMs);
     this.clients.push(client);
     return client;
   }
 
-  /** Waits until a client sees a leader for every shard, or whatever else `isEnough` asks for. Fails with the nodes' logs. */
-  async untilLed(isEnough: (answer: ClusterMapAnswer) => boolean = allLed): Promise<ClusterMapAnswer> {
-    const look = async (): Promise<ClusterMapAnswer | undefined> => {
-      const bus = await connectNats({ servers: [this.nats.url], name: 'probe' }, ['client']);
-      const client = await connectClient(bus, { cluster: 'test', timeoutMs: 2000, ownsBus: true });
-      const answer = await client.map().finally(() => client.close());
-      return isEnough(answer) ? answer : undefined;
-    };
-    return until('the cluster is up', look).catch((error: Error) => {
-      throw new Error(`${error.message}\n${this.nodeIds.map((id) => this.logOf(id)).join('')}`, { cause: error.cause });
+  private crashReport(): Error | undefined {
+    const [id] = [...this.processes].find(([, node]) => node.hasCrashed) ?? [];
+    return id === undefined ? undefined : new Error(`${id} exited unexpectedly:\n${this.logOf(id).slice(-3000)}`);
+  }
+
+  /** Fails at once if a node has crashed, and with the nodes' logs if the wait never ends. */
+  private async until<T>(what: string, condition: () => T | Promise<T>): Promise<NonNullable<Exclude<T, false>>> {
+    const result = await until(what, async () => this.crashReport() ?? (await condition())).catch((error: Error) => {
+      const logs = [...this.processes.keys()].map((id) => this.logOf(id)).join('');
+      return new Error(`${error.message}\n${logs}`, { cause: error.cause });
+    });
+    if (result instanceof Error) throw result;
+    return result as NonNullable<Exclude<T, false>>;
+  }
+
+  /** Each probe has a new client, which knows nothing from before a restart. */
+  private async probe<T>(check: (client: RingraftClient) => Promise<T>): Promise<T> {
+    const client = await this.connect('probe', 2000);
+    return check(client).finally(() => client.close());
+  }
+
+  /** Waits until every running node serves and the cluster has settled (`settled.ts`). */
+  async untilSettled(): Promise<void> {
+    await this.until('the cluster has settled', () => {
+      const ids = [...this.processes].filter(([, node]) => node.isRunning).map(([id]) => id);
+      const isServing = ids.every((id) => this.logOf(id).includes('"serving"'));
+      return isServing && this.probe((client) => checkSettled(client, ids));
+    });
+  }
+
+  /** Waits until a client sees a leader for every shard, or whatever else `isEnough` asks for. */
+  untilLed(isEnough: (answer: ClusterMapAnswer) => boolean = allLed): Promise<ClusterMapAnswer> {
+    return this.until('the cluster is up', async () => {
+      const answer = await this.probe((client) => client.map());
+      return isEnough(answer) && answer;
     });
   }
 
@@ -219,8 +252,7 @@ export class TestCluster {
 
   /** Runs kvctl in this process. */
   kvctl(args: readonly string[], options: KvctlOptions = {}): Promise<RunResult> {
-    const { timeoutMs } = this.options;
-    const env = { ...(timeoutMs !== undefined && { KVCTL_TIMEOUT: `${timeoutMs}ms` }), ...options.env };
+    const env = { KVCTL_TIMEOUT: `${this.options.timeoutMs ?? defaultTimeoutMs}ms`, ...options.env };
     return kvctl([...this.target, ...args], { ...options, env });
   }
 
@@ -236,12 +268,14 @@ export class TestCluster {
     return stdout.toString();
   }
 
+  /** Throws, after it has cleaned up, if a node has exited without the test's knowledge. */
   async stop(keepDirectory = false): Promise<void> {
     for (const client of this.clients) await client.close();
-    for (const { child } of this.processes.values()) if (child.exitCode === null) child.kill('SIGKILL');
-    await Promise.all([...this.processes.values()].map(({ exited }) => exited));
+    const crash = this.crashReport();
+    await Promise.all([...this.processes.values()].map((node) => node.stop()));
     await this.nats.stop();
     if (!keepDirectory) rmSync(this.directory, { recursive: true, force: true });
+    if (crash !== undefined) throw crash;
   }
 }
 

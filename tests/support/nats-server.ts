@@ -1,18 +1,22 @@
-/** A real nats-server on a free loopback port, for tests. Stopped by process id. */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { connect as connectSocket, createServer } from 'node:net';
+/** A real nats-server for tests, on loopback ports that it chooses itself. */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
+import { findNatsServer } from '../../src/tools/local-cluster/nats-server.js';
+import { TestProcess } from './test-process.js';
 import { until } from './until.js';
+
+export { freePort } from './free-port.js';
 
 export type NatsServer = {
   readonly url: string;
   readonly port: number;
+  /** `HOST:PORT` for leaf nodes. Reading it throws if the configuration has no such listener. */
+  readonly leafAddress: string;
   readonly pid: number;
   /** Stops the process; what clients see is a lost connection. */
   stop(): Promise<void>;
-  /** Starts it again on the same port. */
+  /** Starts it again on the same ports. */
   start(): Promise<void>;
   /** Replaces the configuration, also for the running server. */
   reload(config: string): void;
@@ -20,84 +24,77 @@ export type NatsServer = {
   askToLeave(): void;
 };
 
-/** Rejects if a `wanted` port is in use. */
-export function freePort(wanted = 0): Promise<number> {
-  return new Promise((resolve, reject) => {
-    const server = createServer();
-    server.on('error', reject);
-    server.listen(wanted, '127.0.0.1', () => {
-      const address = server.address();
-      const port = typeof address === 'object' && address !== null ? address.port : 0;
-      server.close(() => resolve(port));
-    });
-  });
-}
+/** In a `leafnodes` block, lets the server choose the port. */
+export const leafListen = 'listen: "127.0.0.1:-1"';
 
-export function findNatsBinary(): string {
-  const places = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/usr/local/bin'];
-  const found =
-    process.env.NATS_SERVER ?? places.map((place) => join(place, 'nats-server')).find((path) => existsSync(path));
-  if (found === undefined) throw new Error('nats-server is not installed');
-  return found;
-}
+export const findNatsBinary = (): string => findNatsServer(process.env);
 
-const isListening = (port: number): Promise<boolean> =>
-  new Promise((resolve) => {
-    const socket = connectSocket(port, '127.0.0.1');
-    socket.on('connect', () => resolve(true)).on('error', () => resolve(false));
-    socket.on('connect', () => socket.destroy());
-  });
+/** Resolves with the log of a server that is ready, or rejects with that of one that has exited. */
+async function untilReady(server: TestProcess): Promise<string> {
+  const log = (): string => server.log.join('');
+  await until('nats-server is ready', () => !server.isRunning || log().includes('Server is ready'));
+  if (!server.isRunning) throw new Error(`nats-server did not start:\n${log()}`);
+  return log();
+}
 
 /** `config` is text of a NATS configuration file: max_payload, authorization. */
 export async function startNatsServer(firstConfig = ''): Promise<NatsServer> {
-  let config = firstConfig;
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-nats-'));
   const configPath = join(directory, 'nats.conf');
-  writeFileSync(configPath, config);
-  const port = await freePort();
-  let child: ChildProcess | undefined;
-  const start = async (): Promise<void> => {
-    child = spawn(findNatsBinary(), ['-a', '127.0.0.1', '-p', String(port), '-c', configPath], { stdio: 'ignore' });
-    await until(`nats-server listens on ${port}`, () => isListening(port));
-  };
+  let config = firstConfig;
+  let port = -1;
+  let leafAddress: string | undefined;
+  /** What `leafListen` stands for in the running server. A reload must not change it. */
+  let listen = leafListen;
+  let server: TestProcess | undefined;
+  const writeConfig = (): void => writeFileSync(configPath, config.replace(leafListen, listen));
   const stop = async (): Promise<void> => {
-    const running = child;
-    child = undefined;
-    if (running === undefined || running.exitCode !== null || running.signalCode !== null) return;
-    const closed = new Promise((resolve) => running.on('close', resolve));
-    running.kill('SIGKILL');
-    await closed;
-  };
-  try {
-    await start();
-  } catch (error) {
-    await stop();
+    const running = server;
+    server = undefined;
+    await running?.stop();
     rmSync(directory, { recursive: true, force: true });
-    throw error;
-  }
+  };
+  const start = async (): Promise<true> => {
+    if (leafAddress !== undefined) listen = `listen: "${leafAddress}"`;
+    mkdirSync(directory, { recursive: true });
+    writeConfig();
+    // As in `kvctl up`: idle threads of the Go runtime would spin on every core.
+    const env = { GOMAXPROCS: '1', ...process.env };
+    server = new TestProcess(findNatsBinary(), ['-a', '127.0.0.1', '-p', String(port), '-c', configPath], env);
+    try {
+      const log = await untilReady(server);
+      port = Number(/Listening for client connections on \S+:(\d+)/.exec(log)?.[1]);
+      leafAddress = /Listening for leafnode connections on (\S+)/.exec(log)?.[1];
+      return true;
+    } catch (error) {
+      await stop();
+      throw error;
+    }
+  };
+  await start();
   return {
     url: `nats://127.0.0.1:${port}`,
     port,
+    get leafAddress() {
+      if (leafAddress === undefined) throw new Error('this nats-server does not listen for leaf nodes');
+      return leafAddress;
+    },
     get pid() {
-      return child?.pid ?? 0;
+      return server?.child.pid ?? 0;
     },
-    async stop() {
-      await stop();
-      rmSync(directory, { recursive: true, force: true });
-    },
+    stop,
     async start() {
-      mkdirSync(directory, { recursive: true });
-      writeFileSync(configPath, config);
-      await start();
+      // The kernel may have given the port to an outgoing connection in the meantime.
+      await until(`nats-server listens on ${port} again`, start);
     },
     reload(next) {
       config = next;
-      if (child === undefined) return;
-      writeFileSync(configPath, config);
-      child.kill('SIGHUP');
+      if (server === undefined) return;
+      writeConfig();
+      server.child.kill('SIGHUP');
     },
     askToLeave() {
-      child?.kill('SIGUSR2');
+      server?.child.kill('SIGUSR2');
     },
   };
 }

@@ -5,16 +5,13 @@
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { shellWord } from '../../src/base/text/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
 t.test('a cluster below its minimum gets a node, to which its first node is drained', async (t) => {
-  const cluster = await readyCluster(t, { nodes: 1, shards: 4 });
+  const cluster = await readyCluster(t, { inProcess: true, nodes: 1, shards: 4 });
   const client = await cluster.client(60_000);
   const keys = Array.from({ length: 20 }, (_, at) => `key-${at}`);
   await Promise.all(keys.map((key) => client.put('default', key, key)));

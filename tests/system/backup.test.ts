@@ -5,17 +5,15 @@
  */
 import { appendFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { connect } from '../../src/client/sdk/index.js';
 import { findMoment } from '../../src/tools/backup/index.js';
 import { openStorage } from '../../src/tools/backup-targets/index.js';
 import { kvctlPath, runProgram, type TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { accounts, openAccounts, whileMoneyMoves } from '../support/moving-money.js';
 import { readyCluster } from '../support/ready-cluster.js';
 
-t.setTimeout(hangGuardMs);
-const cluster = await readyCluster(t, { shards: 4 });
+const cluster = await readyCluster(t, { inProcess: true, shards: 4 });
 const directory = join(cluster.directory, 'backups');
 /** In JSON they are longer than a message. */
 const zeros = Buffer.alloc(250_000);
@@ -79,7 +77,7 @@ t.test('a backup is taken while money moves', async (t) => {
 });
 
 t.test('a backup restores into a cluster with a different number of nodes and shards', async (t) => {
-  const other = await readyCluster(t, { nodes: 1, shards: 3 });
+  const other = await readyCluster(t, { inProcess: true, nodes: 1, shards: 3 });
   t.match(await kvctl(other, 'backup', 'restore', directory), /^settings: maxMoves=7$/m, 'not zones that it lacks');
   t.match(await kvctl(other, 'cluster', 'settings'), /maxMoves +7/);
   const bank = await scanned(other, 'bank');

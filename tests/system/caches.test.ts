@@ -2,16 +2,14 @@
  * Goal: a bucket with a quota evicts or refuses, through every API, also after a node died. Method: a cluster of real
  * nodes; the output of `kvctl bucket info` is compared with what a scan finds.
  */
-import t from 'tap';
+import t from '#tap';
 import { text } from '../../src/client/sdk/codecs.js';
 import { connect } from '../../src/client/sdk/index.js';
 import type { UsedOfBucket } from '../../src/tools/health/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-const cluster = await readyCluster(t, { shards: 3 });
+const cluster = await readyCluster(t, { inProcess: ['n2', 'n3'], shards: 3 });
 const administrators = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '60s' });
 const applications = await connect({ servers: [cluster.nats.url], timeout: '60s' });
 t.teardown(() => Promise.all([administrators.close(), applications.close()]));

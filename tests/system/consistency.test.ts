@@ -3,11 +3,10 @@
  * once however often it is retried, and reads without a leader respond and report their consistency level. Method:
  * SIGKILL to nodes under load.
  */
-import t from 'tap';
+import t from '#tap';
 import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
 const workers = 8;
@@ -40,8 +39,6 @@ function keepCounting(client: RingraftClient, key: string): { readonly tally: Ta
   };
   return { tally, stop };
 }
-
-t.setTimeout(hangGuardMs);
 
 const cluster = await TestCluster.start({ shards: 1 });
 t.teardown(() => cluster.stop());

@@ -3,16 +3,14 @@
  * restarts, and on a replica that was filled by a snapshot.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import { json } from '../../src/client/sdk/codecs.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 import { historyOf, versionChecks } from '../support/version-checks.js';
 
-t.setTimeout(hangGuardMs);
 const cluster = await readyCluster(t, { shards: 2 });
 const client = await cluster.client();
 

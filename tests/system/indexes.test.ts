@@ -2,18 +2,16 @@
  * Goal: secondary indexes return correct results through kvctl, the NATS API and the client, across node failures, and
  * say so while they cannot. Method: a cluster of real nodes; results are compared with a scan.
  */
-import t from 'tap';
+import t from '#tap';
 import { connectRequests } from '../../src/client/api/index.js';
 import type { FindOptions, Where } from '../../src/client/direct/index.js';
 import { json } from '../../src/client/sdk/codecs.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-const cluster = await TestCluster.start({ shards: 5, timeoutMs: 60_000 });
+const cluster = await TestCluster.start({ shards: 5 });
 t.teardown(() => cluster.stop());
 const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '30s' });
 t.teardown(() => store.close());

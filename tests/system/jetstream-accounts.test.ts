@@ -5,18 +5,14 @@
 import { jetstream } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect } from '@nats-io/transport-node';
-import t from 'tap';
-import { hangGuardMs } from '../support/hang-guard.js';
+import t from '#tap';
 import { collect } from '../support/kv-checks.js';
-import { freePort } from '../support/nats-server.js';
+import { leafListen } from '../support/nats-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 
-t.setTimeout(hangGuardMs);
-
-const leaf = `127.0.0.1:${await freePort()}`;
 // A write to `store.$KV.>` matches both service imports, so it arrives twice, under two subjects.
 const natsConfig = `
-leafnodes { listen: "${leaf}" }
+leafnodes { ${leafListen} }
 no_auth_user: owner
 accounts {
   STORE {
@@ -33,10 +29,15 @@ accounts {
   }
 }`;
 const cluster = await readyCluster(t, {
+  inProcess: true,
   nodes: 1,
   shards: 1,
   natsConfig,
-  settings: { jetstreamDefault: true, jetstreamManagesBuckets: true, jetstreamLeafServers: [`nats://${leaf}`] },
+  settings: ({ leafAddress }) => ({
+    jetstreamDefault: true,
+    jetstreamManagesBuckets: true,
+    jetstreamLeafServers: [`nats://${leafAddress}`],
+  }),
 });
 await cluster.untilLogged('n1', 'served without a domain');
 const servers = cluster.nats.url;

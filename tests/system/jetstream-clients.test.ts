@@ -14,11 +14,8 @@ import {
   type NatsConnection,
   type NatsError,
 } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
-
-t.setTimeout(hangGuardMs);
 
 const buckets = [
   { name: 'orders', id: 1, history: 3 },
@@ -40,10 +37,10 @@ const request = (subject: string, body = '') => nats.request(subject, body, { ti
 
 t.before(async () => {
   cluster = await TestCluster.start({
+    inProcess: true,
     natsConfig: natsConfig('main'),
     settings: { jetstreamDomain: 'ringraft', buckets },
   });
-  for (const id of cluster.nodeIds) await cluster.untilLogged(id, '"serving"');
   nats = await connect({ servers: cluster.nats.url });
   js = nats.jetstream({ domain: 'ringraft', timeout });
 });
@@ -220,6 +217,7 @@ t.test('clients that omit the domain from writes need a mapping in nats-server',
 
 t.test('a domain that nats-server itself has causes a warning', async (t) => {
   const taken = await TestCluster.start({
+    inProcess: true,
     nodes: 1,
     natsConfig: natsConfig('taken'),
     settings: { jetstreamDomain: 'hub' },

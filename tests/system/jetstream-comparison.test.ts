@@ -3,13 +3,10 @@
  * Method: seeded random calls go through the same client to both, and every answer and watched event is compared.
  * Two controls check the comparison itself. tests/long has the same with more seeds.
  */
-import t from 'tap';
-import { hangGuardMs } from '../support/hang-guard.js';
+import t from '#tap';
 import { compareWithJetStream } from '../support/jetstream-comparison/compare.js';
 import { startJetStream, startRingraft } from '../support/jetstream-comparison/servers.js';
 import { testSeed } from '../support/seed.js';
-
-t.setTimeout(hangGuardMs);
 
 const [real, ringraft] = await Promise.all([startJetStream(t), startRingraft(t)]);
 const calls = 120;

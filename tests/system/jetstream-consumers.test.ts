@@ -7,24 +7,26 @@ import { jetstream } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect, consumerOpts, type KV, type Msg } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
-import { freePort } from '../support/nats-server.js';
+import { leafListen } from '../support/nats-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
-const leafPort = await freePort();
 const buckets = ['Rooms', 'versions', 'large', 'failover', '_gone', 'renamed'].map((name, at) => ({
   ...{ name, id: at + 1 },
   ...(name === 'versions' && { history: 5 }),
 }));
 const cluster = await readyCluster(t, {
+  inProcess: ['n1'],
   shards: 4,
-  natsConfig: `leafnodes { listen: "127.0.0.1:${leafPort}" }`,
-  settings: { jetstreamDomain: 'ringraft', jetstreamLeafServers: [`nats://127.0.0.1:${leafPort}`], buckets },
+  natsConfig: `leafnodes { ${leafListen} }`,
+  settings: ({ leafAddress }) => ({
+    jetstreamDomain: 'ringraft',
+    jetstreamLeafServers: [`nats://${leafAddress}`],
+    buckets,
+  }),
 });
 const reconnecting = { servers: cluster.nats.url, maxReconnectAttempts: -1, reconnectTimeWait: 100 };
 const [old, current] = [await connect(reconnecting), await connectNew(reconnecting)];

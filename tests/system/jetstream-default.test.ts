@@ -6,27 +6,24 @@ import { jetstreamManager } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect } from 'nats';
-import t from 'tap';
-import { hangGuardMs } from '../support/hang-guard.js';
+import t from '#tap';
 import { collect } from '../support/kv-checks.js';
-import { freePort } from '../support/nats-server.js';
+import { leafListen } from '../support/nats-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
-const leafPort = await freePort();
 const cluster = await readyCluster(t, {
+  inProcess: true,
   shards: 2,
-  natsConfig: `leafnodes { listen: "127.0.0.1:${leafPort}" }`,
-  settings: {
+  natsConfig: `leafnodes { ${leafListen} }`,
+  settings: ({ leafAddress }) => ({
     ...{
       jetstreamDefault: true,
       jetstreamManagesBuckets: true,
-      jetstreamLeafServers: [`nats://127.0.0.1:${leafPort}`],
+      jetstreamLeafServers: [`nats://${leafAddress}`],
     },
     buckets: [{ name: 'carts', id: 1, mode: 'leaderless' }],
-  },
+  }),
 });
 const [old, current] = [await connect({ servers: cluster.nats.url }), await connectNew({ servers: cluster.nats.url })];
 t.teardown(async () => {

@@ -7,18 +7,15 @@ import { join } from 'node:path';
 import { jetstream, jetstreamManager } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect, credsAuthenticator, type NatsConnection, type NodeConnectionOptions } from '@nats-io/transport-node';
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
 import { parseGrant } from '../../src/tools/security/grants.js';
 import { applicationPermissions, nodePermissions } from '../../src/tools/security/permissions.js';
 import { TestCluster } from '../support/cluster.js';
 import { JwtOperator } from '../support/credentials.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
-import { freePort } from '../support/nats-server.js';
+import { leafListen, type NatsServer } from '../support/nats-server.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const timeout = 60_000;
 const roots = { cluster: 'test', subjectPrefix: 'kv', jetstreamDefault: true };
@@ -42,10 +39,13 @@ const tlsConfig = `tls { cert_file: "${tls.certFile}", key_file: "${tls.keyFile}
 
 /** `logins` is the part of the server's configuration that has the users, and `login` the node's own. */
 async function start(t: Test, logins: string, login: object) {
-  const leaf = `127.0.0.1:${await freePort()}`;
-  const natsConfig = `${tlsConfig}\nleafnodes { listen: "${leaf}", ${tlsConfig} }\n${logins}`;
-  const settings = { jetstreamDefault: true, jetstreamManagesBuckets: true, jetstreamLeafServers: [`tls://${leaf}`] };
-  const cluster = await TestCluster.create({ nodes: 1, shards: 1, natsConfig, settings });
+  const natsConfig = `${tlsConfig}\nleafnodes { ${leafListen}, ${tlsConfig} }\n${logins}`;
+  const settings = ({ leafAddress }: NatsServer) => ({
+    jetstreamDefault: true,
+    jetstreamManagesBuckets: true,
+    jetstreamLeafServers: [`tls://${leafAddress}`],
+  });
+  const cluster = await TestCluster.create({ inProcess: true, nodes: 1, shards: 1, natsConfig, settings });
   const connections: NatsConnection[] = [];
   t.teardown(async () => {
     await Promise.all(connections.map((connection) => connection.close()));

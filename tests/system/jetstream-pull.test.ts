@@ -8,21 +8,21 @@ import { jetstream } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { type Consumer, connect, createInbox, type Msg, type NatsConnection } from 'nats';
-import t from 'tap';
-import { hangGuardMs } from '../support/hang-guard.js';
+import t from '#tap';
 import { type Server, startJetStream, startRingraft } from '../support/jetstream-comparison/servers.js';
 import { collect } from '../support/kv-checks.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 // An ordered consumer of nats 2 can leave its heartbeat interval running after it was stopped and its connection was
 // closed. This process would then never exit.
 const { setInterval: startInterval } = globalThis;
 globalThis.setInterval = ((run: () => void, everyMs: number) =>
   startInterval(run, everyMs).unref()) as typeof setInterval;
+t.teardown(() => {
+  globalThis.setInterval = startInterval;
+});
 
-const [real, ours] = await Promise.all([startJetStream(t), startRingraft(t)]);
+const [real, ours] = await Promise.all([startJetStream(t), startRingraft(t, ['n1'])]);
 const { cluster } = ours;
 const timeout = 60_000;
 const ms = 1_000_000;

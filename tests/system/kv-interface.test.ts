@@ -10,13 +10,10 @@ import { jetstream } from '@nats-io/jetstream';
 import { type KV as NatsKv, Kvm as NatsKvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { Base64KeyCodec, Kvm, NoopKvCodecs } from '../../src/client/nats-kv/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { type AnyKv, collect, kvChecks } from '../support/kv-checks.js';
 import { readyCluster } from '../support/ready-cluster.js';
-
-t.setTimeout(hangGuardMs);
 
 const streams = mkdtempSync(join(tmpdir(), 'ringraft-streams-'));
 const natsConfig = `jetstream { store_dir: "${streams}" }`;
@@ -130,9 +127,7 @@ t.test('a watch resumes when servers and nodes come back', async (t) => {
   const second = changes.next();
   for (const id of cluster.nodeIds) await cluster.signal(id, 'SIGKILL');
   for (const id of cluster.nodeIds) cluster.startNode(id);
-  // Shards can have leaders before any node serves the NATS API.
-  for (const id of cluster.nodeIds) await cluster.untilLogged(id, '"serving"');
-  await cluster.untilLed();
+  await cluster.untilSettled();
   await kv.delete('c.1');
   t.match((await second).value, { key: 'c.1', operation: 'DEL' });
   await t.rejects(kv.watch({ resumeFromRevision: 7 }), { message: /leave resumeFromRevision out/ });

@@ -5,17 +5,17 @@
  */
 import { Kvm as NatsKvm } from '@nats-io/kv';
 import { connect, headers } from '@nats-io/transport-node';
-import t from 'tap';
+import t from '#tap';
 import { type KV, type KvEntry, Kvm, type KvWatchOptions } from '../../src/client/nats-kv/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { startJetStream } from '../support/jetstream-comparison/servers.js';
 import { collect } from '../support/kv-checks.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
-const [real, cluster] = await Promise.all([startJetStream(t), readyCluster(t, { nodes: 1, shards: 2 })]);
+const [real, cluster] = await Promise.all([
+  startJetStream(t),
+  readyCluster(t, { inProcess: true, nodes: 1, shards: 2 }),
+]);
 const [theirs, nats] = await Promise.all([connect({ servers: real.url }), connect({ servers: cluster.nats.url })]);
 t.teardown(() => Promise.all([theirs.close(), nats.close()]));
 const kvm = new Kvm(nats);

@@ -7,17 +7,14 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import t from 'tap';
+import t from '#tap';
 import { kvctlPath, runProgram, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl } from '../support/kvctl.js';
 import { freePort, startNatsServer } from '../support/nats-server.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
-const cluster = await TestCluster.start({ shards: 4, timeoutMs: 60_000 });
+const cluster = await TestCluster.start({ shards: 4 });
 t.teardown(() => cluster.stop());
 
 t.test('one command handles several keys, or all keys with a prefix', async (t) => {

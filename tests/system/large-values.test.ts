@@ -5,30 +5,27 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect as connectNats } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { payloadSetting } from '../../src/base/index.js';
 import { Kvm } from '../../src/client/nats-kv/index.js';
 import { bytes, connect } from '../../src/client/sdk/index.js';
 import type { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
 import { digestOf, largeBuckets, largeValue, mebibyte } from '../support/large-values.js';
 import { follows, untilMirror } from '../support/mirror-status.js';
-import { freePort } from '../support/nats-server.js';
+import { leafListen } from '../support/nats-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
 const timeoutMs = 60_000;
-const leafPort = await freePort();
 const cluster = await readyCluster(t, {
+  inProcess: ['n3'],
   ...{ shards: 2, timeoutMs },
-  natsConfig: `${payloadSetting}leafnodes { listen: "127.0.0.1:${leafPort}" }`,
-  settings: {
+  natsConfig: `${payloadSetting}leafnodes { ${leafListen} }`,
+  settings: ({ leafAddress }) => ({
     ...{ jetstreamDefault: true, jetstreamManagesBuckets: true, buckets: largeBuckets },
-    jetstreamLeafServers: [`nats://127.0.0.1:${leafPort}`],
-  },
+    jetstreamLeafServers: [`nats://${leafAddress}`],
+  }),
 });
 const client = await cluster.client();
 const nats = await connectNats({ servers: cluster.nats.url });
@@ -150,6 +147,7 @@ t.test('a leaderless bucket names the max_payload that it needs', async (t) => {
 
 t.test('backups, exports and mirrors carry the values to another cluster', async (t) => {
   const target = await readyCluster(t, {
+    inProcess: true,
     ...{ nodes: 1, shards: 3, timeoutMs, natsConfig: payloadSetting },
     settings: { remotes: { source: { servers: [cluster.nats.url] } } },
   });

@@ -6,15 +6,13 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { connect as connectToNats } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { connect } from '../../src/client/sdk/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
-const cluster = await TestCluster.start({ shards: 4, timeoutMs: 60_000 });
+const cluster = await TestCluster.start({ inProcess: true, shards: 4 });
 const store = await connect({ servers: cluster.nats.url, timeout: '60s' });
 t.teardown(async () => {
   await store.close();

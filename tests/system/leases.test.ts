@@ -2,13 +2,11 @@
  * Goal: a lease keeps its keys across the death of the leader, and expires soon after its holder stops renewing it.
  * Method: the NATS API on a real cluster.
  */
-import t from 'tap';
+import t from '#tap';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
 const cluster = await TestCluster.start({ shards: 1 });
 t.teardown(() => cluster.stop());
 const client = await cluster.client();

@@ -6,14 +6,12 @@ import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import { connect } from '../../src/client/sdk/index.js';
 import { kvctlPath, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-const cluster = await TestCluster.start({ shards: 2 });
+const cluster = await TestCluster.start({ inProcess: ['n2', 'n3'], shards: 2 });
 t.teardown(() => cluster.stop());
 const client = await cluster.client();
 const servers = [cluster.nats.url];

@@ -3,11 +3,10 @@
  * SIGKILL while a client writes; every acknowledged write must be there afterwards.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import { allLed, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { missingKeys } from '../support/missing-keys.js';
 import { until } from '../support/until.js';
 
@@ -40,9 +39,7 @@ async function untilWritten({ acknowledged }: Journal, count: number): Promise<v
   await until(`${count} more writes are acknowledged`, () => acknowledged.size >= wanted);
 }
 
-t.setTimeout(hangGuardMs);
-
-const cluster = await TestCluster.start({ timeoutMs: 60_000 });
+const cluster = await TestCluster.start();
 t.teardown(() => cluster.stop());
 const client = await cluster.client();
 

@@ -3,14 +3,11 @@
  * losing data. Method: two real clusters, each with its own NATS, and a concurrent writer.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import type { RingraftClient } from '../../src/client/direct/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { follows, untilMirror } from '../support/mirror-status.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const keys = 300;
 const writerPauseMs = 10;
@@ -22,7 +19,7 @@ async function contentOf(client: RingraftClient, bucket: string) {
 }
 
 t.test('a mirror follows, survives its node, and is complete when promoted', async (t) => {
-  const paris = await readyCluster(t, { nodes: 1, shards: 2 });
+  const paris = await readyCluster(t, { inProcess: true, nodes: 1, shards: 2 });
   const oslo = await readyCluster(t, { shards: 3, settings: { remotes: { paris: { servers: [paris.nats.url] } } } });
   const [source, target] = [await paris.client(), await oslo.client()];
   await source.putMany(

@@ -5,17 +5,14 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import type { PollResult } from '../../src/tools/console/messages/cluster.js';
 import type { KeyChanges, KeyPage, TreePage } from '../../src/tools/console/messages/keys.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { startKvctlServer } from '../support/kvctl-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
-const cluster = await readyCluster(t, { shards: 2 });
+const cluster = await readyCluster(t, { inProcess: ['n1', 'n2'], shards: 2 });
 const client = await cluster.client();
 const exporter = await startKvctlServer([...cluster.target, '-t', '60s', 'exporter', '--http', '0']);
 t.teardown(exporter.stop);

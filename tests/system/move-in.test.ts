@@ -5,7 +5,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { headers } from '@nats-io/transport-node';
-import t from 'tap';
+import t from '#tap';
 import { systemClock } from '../../src/base/index.js';
 import { orderedCallsOf } from '../../src/client/direct/index.js';
 import { type JetStreamStream, openJetStreamStream } from '../../src/protocol/transport/index.js';
@@ -27,7 +27,6 @@ import { readyCluster } from '../support/ready-cluster.js';
 import { SecureCluster } from '../support/secure-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
 const { cluster, manager: here, isBefore210 } = await startRingraft(t);
 const { url, manager: there } = await startSource(t, jetStreamConfig(t));
 const client = await cluster.client();
@@ -368,7 +367,7 @@ t.test('a source with a domain and users is reached with a login of its own', as
 });
 
 t.test("by default the source is on the cluster's own NATS, where it may restart", async (t) => {
-  const beside = await readyCluster(t, { nodes: 1, shards: 1, natsConfig: jetStreamConfig(t) });
+  const beside = await readyCluster(t, { inProcess: true, nodes: 1, shards: 1, natsConfig: jetStreamConfig(t) });
   const manager = await managerAt(t, { servers: beside.nats.url });
   const source = await createKv(manager, 'local', { history: 2 });
   await source.put('a', 'before');

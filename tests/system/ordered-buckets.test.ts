@@ -5,15 +5,13 @@
  */
 import { join } from 'node:path';
 import { connect as connectToNats } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { json, text } from '../../src/client/sdk/codecs.js';
 import { type Bucket, type BucketSettings, connect, type Watch } from '../../src/client/sdk/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-const cluster = await readyCluster(t, { shards: 3 });
+const cluster = await readyCluster(t, { inProcess: ['n3'], shards: 3 });
 const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '60s' });
 t.teardown(() => store.close());
 const kvctl = (...args: string[]) => cluster.output(...args);

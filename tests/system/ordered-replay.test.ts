@@ -1,13 +1,12 @@
 /** Goal: the operations that copy versions into an ordered bucket keep their order, and respect the bucket's limits. */
-import t from 'tap';
+import t from '#tap';
 import { runBucketCommand } from '../../src/client/admin/index.js';
 import { orderedCallsOf, type ReplayedVersion, type Settled } from '../../src/client/direct/index.js';
 import { KeyChange, type MapBucket, Mark, type RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { readyCluster } from '../support/ready-cluster.js';
 
-t.setTimeout(hangGuardMs);
-const cluster = await readyCluster(t, { nodes: 1, shards: 2 });
+const cluster = await readyCluster(t, { inProcess: true, nodes: 1, shards: 2 });
 const client = await cluster.client();
 const calls = orderedCallsOf(client);
 

@@ -4,9 +4,8 @@
  */
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 
 const script = join(process.cwd(), 'tests', 'system', 'other-language-client.pl');
 
@@ -48,10 +47,8 @@ no such operation: nobody listens (503)
 service: ringraft
 `;
 
-t.setTimeout(hangGuardMs);
-
 t.test('a client in another language, from the documentation alone', async (t) => {
-  const cluster = await TestCluster.start();
+  const cluster = await TestCluster.start({ inProcess: true });
   t.teardown(() => cluster.stop());
   const child = spawn('perl', [script, '127.0.0.1', String(cluster.nats.port)], { stdio: ['ignore', 'pipe', 'pipe'] });
   let printed = '';

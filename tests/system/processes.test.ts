@@ -2,15 +2,12 @@
  * Goal: one kvd runs several nodes and loses no key; a node with a memory limit refuses writes and recovers. Method:
  * real processes.
  */
-import t from 'tap';
+import t from '#tap';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { allNew, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { hangTimeoutMs, keys, untilSpread, valuesIn } from '../support/process-fixture.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 t.test('one machine bootstraps three replicas, and another joins with two processes', async (t) => {
   const nodes = ['n1', 'n1-p2', 'n1-p3'].map((id) => ({ id, host: 'a' }));

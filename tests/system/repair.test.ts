@@ -4,8 +4,7 @@
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
-import { hangGuardMs } from '../support/hang-guard.js';
+import t from '#tap';
 import { missingKeys } from '../support/missing-keys.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import {
@@ -43,8 +42,6 @@ function damageTheMiddle(directory: string): string {
   writeFileSync(join(directory, middle.name), middle.bytes);
   return middle.name;
 }
-
-t.setTimeout(hangGuardMs);
 
 t.test('a node with a bit flipped in the middle of its log is rebuilt while writes go on', async (t) => {
   const cluster = await readyCluster(t, { shards, settings });

@@ -1,17 +1,14 @@
 /** Goal: the number of replicas changes on a running cluster, and leaders follow the preferred region. Method: kvctl on three real nodes. */
-import t from 'tap';
+import t from '#tap';
 import { fetchMap } from '../../src/client/admin/index.js';
 import { replicaNodesOf } from '../../src/node/cluster/planning.js';
 import { allShards, isMoving } from '../../src/protocol/wire/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { missingKeys } from '../support/missing-keys.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
 const shards = 2;
-const cluster = await readyCluster(t, { shards });
+const cluster = await readyCluster(t, { inProcess: true, shards });
 const client = await cluster.client();
 
 t.test('shards get one replica, then three again, and no key is lost', async (t) => {

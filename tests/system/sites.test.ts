@@ -5,16 +5,13 @@
  * healed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { Link } from '../support/link.js';
 import { follows, untilMirror } from '../support/mirror-status.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const kinds = ['siblings', 'counter', 'set', 'newest', 'map', 'flag'] as const;
 const writerPauseMs = 10;
@@ -37,6 +34,7 @@ t.test('two sites write the same buckets', async (t) => {
     toOslo.close();
   });
   const paris = await readyCluster(t, {
+    inProcess: true,
     nodes: 1,
     shards: 2,
     settings: { remotes: { oslo: { servers: [toOslo.url] } } },

@@ -3,18 +3,15 @@
  * Method: kvctl splits one shard, then grows the cluster; afterwards every acknowledged write is read back.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
-import { hangGuardMs } from '../support/hang-guard.js';
+import t from '#tap';
 import { missingKeys } from '../support/missing-keys.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
 const writerPauseMs = 5;
 /** More than one page of a scan. */
 const keys = Array.from({ length: 1200 }, (_, at) => `key-${String(at).padStart(4, '0')}`);
-const cluster = await readyCluster(t, { shards: 2 });
+const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
 const client = await cluster.client();
 
 t.test('two shards become six while a client writes and scans', async (t) => {

@@ -6,16 +6,13 @@
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { isDeepStrictEqual, promisify } from 'node:util';
-import t from 'tap';
+import t from '#tap';
 import { ConflictError, isRingraftError } from '../../src/base/index.js';
 import { connect, json, text } from '../../src/client/sdk/index.js';
 import { kvctlPath, runProgram } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl } from '../support/kvctl.js';
 import { SecureCluster } from '../support/secure-cluster.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 type User = { readonly name: string; readonly visits: number };
 

@@ -5,14 +5,12 @@
  */
 import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
-import t from 'tap';
+import t from '#tap';
 import { Kvm } from '../../src/client/nats-kv/index.js';
 import { type Bucket, connect, json, type Store, text, type Watch } from '../../src/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { SecureCluster } from '../support/secure-cluster.js';
-
-t.setTimeout(hangGuardMs);
 
 type User = { readonly email: string; readonly visits: number };
 

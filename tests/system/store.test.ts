@@ -2,17 +2,14 @@
  * Goal: the TypeScript client works as programs use it, against a real cluster. Method: typed buckets, with every
  * option that has a meaning of its own, and two programs that change one value concurrently.
  */
-import t from 'tap';
+import t from '#tap';
 import { ConflictError, isRingraftError, RingraftError } from '../../src/base/index.js';
 import { bytes, connect, json, PartlyFailedError, text } from '../../src/client/sdk/index.js';
 import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
-
-t.setTimeout(hangGuardMs);
 
 type User = { readonly name: string; readonly visits: number };
 
-const cluster = await TestCluster.start({ shards: 4 });
+const cluster = await TestCluster.start({ inProcess: true, shards: 4 });
 const store = await connect({ servers: cluster.nats.url, timeout: '60s' });
 t.teardown(async () => {
   await store.close();

@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { packageRoot } from '../../src/base/index.js';
 import { connect, json, type Store } from '../../src/client/sdk/index.js';
 import { statOf } from '../../src/tools/local-cluster/index.js';
@@ -15,8 +15,6 @@ import { hangGuardMs } from '../support/hang-guard.js';
 import { runCommand } from '../support/installed.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 /** The processes whose command line names the directory. */
 const processesIn = (directory: string): readonly number[] =>

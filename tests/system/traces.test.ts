@@ -5,15 +5,12 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import t from 'tap';
+import t from '#tap';
 import { connectRequests } from '../../src/client/api/index.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 type Told = {
   readonly traceId: string;

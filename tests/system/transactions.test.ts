@@ -3,13 +3,10 @@
  * a real cluster; money moves between accounts in all shards, and every consistent read must show the same total.
  */
 import { connect as connectNats } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { connect } from '../../src/client/sdk/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { accounts, openAccounts, whileMoneyMoves } from '../support/moving-money.js';
 import { readyCluster } from '../support/ready-cluster.js';
-
-t.setTimeout(hangGuardMs);
 
 type SnapshotPage = {
   readonly items: readonly { readonly value: string }[];
@@ -23,7 +20,7 @@ const buckets = [
   { name: 'default', id: 1 },
   { name: 'bank', id: 2 },
 ];
-const cluster = await readyCluster(t, { shards: 4, settings: { buckets } });
+const cluster = await readyCluster(t, { inProcess: ['n2', 'n3'], shards: 4, settings: { buckets } });
 
 t.test('kvctl applies all of a transaction if its comparison holds, and otherwise nothing', async (t) => {
   await cluster.output('put', 'stock', '1');

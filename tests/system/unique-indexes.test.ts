@@ -3,7 +3,7 @@
  * are reported. Method: a cluster of real nodes; the final state is compared with the responses.
  */
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { connectRequests } from '../../src/client/api/index.js';
 import { json, text } from '../../src/client/sdk/codecs.js';
 import { connect } from '../../src/client/sdk/index.js';
@@ -12,8 +12,7 @@ import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-const cluster = await TestCluster.start({ shards: 5, timeoutMs: 60_000 });
+const cluster = await TestCluster.start({ inProcess: ['n3'], shards: 5 });
 t.teardown(() => cluster.stop());
 const administrators = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '20s' });
 const applications = await connect({ servers: [cluster.nats.url], timeout: '20s' });

@@ -2,18 +2,15 @@
  * Goal: large values go to value files, and survive damaged and missing files. Method: a real cluster; after each step every key is read back.
  */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
-import t from 'tap';
-import { hangGuardMs } from '../support/hang-guard.js';
+import t from '#tap';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 import { mebibyte, settings, valueFileFixture } from '../support/value-file-fixture.js';
 
-t.setTimeout(hangGuardMs);
-
 /** Half of the values do not compress, and those take 3.6 MiB. */
 const keys = 80;
 const minFileBytes = 3 * mebibyte;
-const cluster = await readyCluster(t, { shards: 3, settings });
+const cluster = await readyCluster(t, { inProcess: ['n2', 'n3'], shards: 3, settings });
 const { client, writeAll, wrongKeys, filesOf, bytesOf, isWhole } = await valueFileFixture(cluster, keys);
 
 await t.test('every node keeps large values in files', async (t) => {

@@ -6,15 +6,12 @@
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import { isRingraftError } from '../../src/base/index.js';
 import { connect, text, type WatchEvent } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { kvctlPath, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const cluster = await TestCluster.start({ shards: 4 });
 const store = await connect({ servers: cluster.nats.url, timeout: '60s' });

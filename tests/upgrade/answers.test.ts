@@ -4,7 +4,7 @@
  * Method: the released kvctl, the released client and plain NATS requests run the same operations before and after a rolling
  * upgrade. No field of a response may be missing or have another meaning.
  */
-import t from 'tap';
+import t from '#tap';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { untilLevel } from './feature-level.js';

@@ -3,7 +3,7 @@
  * Method: the release writes data of every kind that it has, and then enough to trim the logs, so that the data are read from the
  * engine and not replayed. All nodes end at once, and this build's nodes start on their directories.
  */
-import t from 'tap';
+import t from '#tap';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { connectTo } from './doors.js';

@@ -3,7 +3,7 @@
  * afterwards a node of the release is refused before it can do harm.
  * Method: nodes of the release are upgraded, downgraded and started where they must not run, with the level held and then freed.
  */
-import t from 'tap';
+import t from '#tap';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { judgeFeatureLevel } from './feature-level.js';

@@ -4,7 +4,7 @@
  * Method: a cluster of the release is upgraded, with the release's library and kvctl connected throughout.
  */
 import { connect } from 'nats';
-import t from 'tap';
+import t from '#tap';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { operationTimeoutMs, Requester } from './doors.js';

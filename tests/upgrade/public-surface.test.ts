@@ -2,7 +2,7 @@
  * Goal: every type, subject and name that a release offers is still there, and still compatible. Additions are welcome.
  * Method: both sides are read from the builds in the same way. Changes that are made on purpose show that the comparison can fail.
  */
-import t from 'tap';
+import t from '#tap';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { presentBuild, releasedBuild, releases } from './releases.js';
 import { compareDeclarations } from './surface/declarations.js';

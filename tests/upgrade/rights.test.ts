@@ -11,7 +11,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, type NatsConnection, nkeyAuthenticator } from 'nats';
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { type RunResult, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';

@@ -6,7 +6,7 @@
  * no error. A plain request in flight to the node that stops may get no response, or on an overloaded machine NO_LEADER
  * or TIMEOUT, and is sent again.
  */
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { clientDoor, connectTo, programDoor, requestDoor } from './doors.js';

@@ -11,7 +11,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, nkeyAuthenticator } from 'nats';
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { runProgram } from '../support/cluster.js';

@@ -6,7 +6,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { packageRoot, supports } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import { type ClusterMapAnswer, type LevelView, levelOf } from '../../src/protocol/wire/index.js';

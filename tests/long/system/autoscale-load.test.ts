@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import { shellWord } from '../../../src/base/text/index.js';
 import { connect } from '../../../src/client/sdk/index.js';
 import { readState, serversOf, systemProcesses } from '../../../src/tools/local-cluster/index.js';

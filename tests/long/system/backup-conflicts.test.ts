@@ -4,7 +4,7 @@
  * Method: a real cluster. A restore is paused after its first keys, and a backup is aborted after its first file.
  */
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { systemClock, systemRandom } from '../../../src/base/index.js';
 import {
   type BackupProgress,

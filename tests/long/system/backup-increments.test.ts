@@ -4,7 +4,7 @@
  * into another cluster and compared with the data at its point in time.
  */
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { systemClock, systemRandom } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
 import type { CheckpointFacts } from '../../../src/protocol/wire/index.js';

@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
-import t from 'tap';
+import t from '#tap';
 import { ringHash } from '../../../src/protocol/ring/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { readyCluster } from '../../support/ready-cluster.js';

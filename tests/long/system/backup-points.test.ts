@@ -7,7 +7,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import t from 'tap';
+import t from '#tap';
 import { type RingraftError, systemClock, systemRandom } from '../../../src/base/index.js';
 import { Archive, type ArchivedPoint, pointsIn } from '../../../src/tools/backup/index.js';
 import { fileOf, type Manifest } from '../../../src/tools/backup/manifest.js';

@@ -3,7 +3,7 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { openStorage } from '../../../src/tools/backup-targets/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { freePort } from '../../support/nats-server.js';

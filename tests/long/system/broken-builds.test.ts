@@ -1,5 +1,5 @@
 /** Goal: a kvd with a deliberate bug still runs, and a kvd that is given an unknown bug does not. */
-import t from 'tap';
+import t from '#tap';
 import { breakableKvdPath, brokenEnvironment, brokenNames } from '../../chaos/broken-builds.js';
 import { kvdPath, runProgram, TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';

@@ -5,7 +5,7 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { seededRandom, systemClock } from '../../../src/base/index.js';
 import { connectForChanges } from '../../../src/client/connection/index.js';
 import {

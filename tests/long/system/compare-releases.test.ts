@@ -3,7 +3,7 @@
  * builds of the releases, for a few seconds a workload. The figures are not judged.
  */
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import type { Comparison } from '../../../src/harness/benchmarks/index.js';
 import { runProgram } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';

@@ -5,7 +5,7 @@
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import type { Comparison } from '../../../src/harness/benchmarks/index.js';
 import { runProgram } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';

@@ -4,7 +4,7 @@
  * Method: one node, `kvctl ui` and a real Chromium. Skipped without Chromium on the PATH or at CHROME_BIN.
  */
 import type { Page } from 'playwright-core';
-import t from 'tap';
+import t from '#tap';
 import { connect } from '../../../src/index.js';
 import { startKvctlServer } from '../../support/kvctl-server.js';
 import { readyCluster } from '../../support/ready-cluster.js';

@@ -2,7 +2,7 @@
  * Goal: the console and `kvctl status` give the same verdict while nodes fail, and the console gives none without a cluster.
  * Method: three nodes that are killed one by one, and a real Chromium. Skipped without Chromium on the PATH or at CHROME_BIN.
  */
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { startKvctlServer } from '../../support/kvctl-server.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';

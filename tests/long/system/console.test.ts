@@ -11,7 +11,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { BrowserContext, Page } from 'playwright-core';
-import t from 'tap';
+import t from '#tap';
 import { executablePath, launchBrowser } from './console-browser.js';
 
 const kvctlPath = join(import.meta.dirname, '..', '..', '..', 'bin', 'kvctl.js');

@@ -2,7 +2,7 @@
  * Goal and method: as tests/robustness/doors.test.ts, with every misspelt, mistyped and foreign option of every API
  * instead of a sample. `npm run test:long` gives it a fresh seed.
  */
-import t from 'tap';
+import t from '#tap';
 import { openCluster, runDoors } from '../../support/doors/run.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { testSeed } from '../../support/seed.js';

@@ -8,7 +8,7 @@ import { randomBytes } from 'node:crypto';
 import { closeSync, openSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import { isRingraftError } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
 import { SmallDisk } from '../../../src/tools/faults/index.js';

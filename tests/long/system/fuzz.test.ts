@@ -3,7 +3,7 @@
  * internal subjects is dropped or refused, memory stays bounded, and the cluster keeps serving.
  * Method: a real cluster, and a fuzzer with a printed seed. TEST_SEED=n repeats a run.
  */
-import t from 'tap';
+import t from '#tap';
 import { errorCodes, type Random, seededRandom } from '../../../src/base/index.js';
 import { endpoints } from '../../../src/node/api/endpoints.js';
 import { messages } from '../../../src/protocol/proto/index.js';

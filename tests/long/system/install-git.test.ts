@@ -2,7 +2,7 @@
  * Goal: `npm install` of a git address gives a working store. Method: the commit that is checked out here is installed from this
  * repository, which builds it with its development dependencies: that takes minutes.
  */
-import t from 'tap';
+import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { checkContents, checkLibrary, checkPrograms, install, runCommand } from '../../support/installed.js';

@@ -3,7 +3,7 @@
  * Method: that of tests/system/jetstream-comparison.test.ts, with more seeds and longer runs. A longer run begins with
  * the calls of a shorter one, so `TEST_SEED` repeats a failure of either test here.
  */
-import t from 'tap';
+import t from '#tap';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { compareWithJetStream } from '../../support/jetstream-comparison/compare.js';
 import { startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';

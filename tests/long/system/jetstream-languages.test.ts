@@ -10,7 +10,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import t from 'tap';
+import t from '#tap';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { freePort } from '../../support/nats-server.js';

@@ -5,7 +5,7 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { brokenImage, isReady, Kubelet, type Pod, podsPath } from '../../support/kubelet.js';

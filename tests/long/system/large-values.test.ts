@@ -3,7 +3,7 @@
  * Method: a real cluster. Every key is read back after each step.
  */
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';

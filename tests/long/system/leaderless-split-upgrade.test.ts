@@ -3,7 +3,7 @@
  * sends every leaderless request to the original shard, still reads, writes, scans and watches all keys.
  * Method: two nodes with one replica of each shard, so that the node of the original shard ends up with nothing of the half.
  */
-import t from 'tap';
+import t from '#tap';
 import { ringHash } from '../../../src/protocol/ring/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';

@@ -1,6 +1,6 @@
 /** Goal: a mirror whose source is gone reports that, and is promoted only by force. Method: two real clusters, one of which is stopped. */
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { follows, untilMirror } from '../../support/mirror-status.js';
 import { readyCluster } from '../../support/ready-cluster.js';

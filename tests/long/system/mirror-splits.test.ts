@@ -3,7 +3,7 @@
  * Method: two real clusters. The source is written throughout, and at the end both have the same keys and versions.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { follows, untilMirror } from '../../support/mirror-status.js';

@@ -4,7 +4,7 @@
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { install, npm, readJson, runCommand } from '../../support/installed.js';

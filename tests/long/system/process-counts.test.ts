@@ -1,5 +1,5 @@
 /** Goal: one kvd runs several nodes, their number changes between starts, and no key is lost. */
-import t from 'tap';
+import t from '#tap';
 import { kvdPath, runProgram } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { hangTimeoutMs, keys, untilSpread, valuesIn } from '../../support/process-fixture.js';

@@ -7,7 +7,7 @@ import { spawn } from 'node:child_process';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { SmallDisk } from '../../../src/tools/faults/index.js';
 import { kvctlPath, type RunResult, runProgram } from '../../support/cluster.js';

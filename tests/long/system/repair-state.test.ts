@@ -5,7 +5,7 @@
  */
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { initHash, ringHash } from '../../../src/protocol/ring/index.js';
 import type { NodeStatus, ReplicaDifference } from '../../../src/protocol/wire/index.js';
 import { leaderlessPart } from '../../../src/storage/state-machine/index.js';

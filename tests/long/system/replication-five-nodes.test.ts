@@ -3,7 +3,7 @@
  * at every level what they wrote, while the shards get five replicas, then one, then three.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '#tap';
 import { fetchMap } from '../../../src/client/admin/index.js';
 import type { Consistency } from '../../../src/client/direct/index.js';
 import { replicaNodesOf } from '../../../src/node/cluster/planning.js';

@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import { copyFileSync, cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { install, npm, readJson, runCommand } from '../../support/installed.js';

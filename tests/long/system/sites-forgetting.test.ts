@@ -4,7 +4,7 @@
  * Method: two real clusters with delays of seconds instead of minutes, and a link that is cut.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import t, { type Test } from 'tap';
+import t, { type Test } from '#tap';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';

@@ -3,7 +3,7 @@
  * Method: two nodes without replication, so that some keys are at the other node. Each kind of bucket has several pages'
  * worth of keys, of which only a few match.
  */
-import t from 'tap';
+import t from '#tap';
 import { connect, text } from '../../../src/index.js';
 import { defaultPageLimits } from '../../../src/storage/state-machine/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';

@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { metricsText } from '../../../src/protocol/metrics/index.js';
 import type { CredentialKind, NodeStatus } from '../../../src/protocol/wire/index.js';

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import t from 'tap';
+import t from '#tap';
 import { randomBetween, seededRandom } from '../../../src/base/index.js';
 import { connect, text } from '../../../src/client/sdk/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';

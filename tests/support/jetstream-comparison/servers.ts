@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type JetStreamManager, jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import type { TestCluster } from '../cluster.js';
-import { freePort, startNatsServer } from '../nats-server.js';
+import { leafListen, startNatsServer } from '../nats-server.js';
 import { readyCluster } from '../ready-cluster.js';
 import { until } from '../until.js';
 
@@ -35,16 +35,19 @@ export async function startJetStream(t: Test): Promise<Server> {
   return connectTo(t, nats.url);
 }
 
-export async function startRingraft(t: Test): Promise<Server & { readonly cluster: TestCluster }> {
-  const leafPort = await freePort();
+export async function startRingraft(
+  t: Test,
+  inProcess: true | readonly string[] = true,
+): Promise<Server & { readonly cluster: TestCluster }> {
   const cluster = await readyCluster(t, {
+    inProcess,
     shards: 2,
-    natsConfig: `leafnodes { listen: "127.0.0.1:${leafPort}" }`,
-    settings: {
+    natsConfig: `leafnodes { ${leafListen} }`,
+    settings: ({ leafAddress }) => ({
       jetstreamDefault: true,
       jetstreamManagesBuckets: true,
-      jetstreamLeafServers: [`nats://127.0.0.1:${leafPort}`],
-    },
+      jetstreamLeafServers: [`nats://${leafAddress}`],
+    }),
   });
   const lines = ['served without a domain', 'JetStream consumers are served'];
   await until('every node serves', () =>

@@ -1,0 +1,31 @@
+/** The state in which a test may begin, or go on after a restart: nothing in the cluster is about to change by itself. */
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { levelOf } from '../../src/protocol/wire/index.js';
+import { areLeadersBalanced, missingOf } from '../../src/tools/health/index.js';
+import { situationOf } from '../../src/tools/local-cluster/index.js';
+
+const requestTimeoutMs = 2000;
+
+/**
+ * Throws, with the reason, unless the feature level has risen as far as it can, no replica is moving, the preferred
+ * nodes lead, and the replicas of these nodes have caught up. By default that is all nodes. Use it with `until`.
+ */
+export async function checkSettled(client: RingraftClient, nodeIds?: readonly string[]): Promise<true> {
+  const situation = await situationOf(client, requestTimeoutMs);
+  const { view, map, nodes } = situation;
+  const ids = nodeIds ?? nodes.map(({ id }) => id);
+  for (const id of ids) {
+    const missing = missingOf(id, situation);
+    if (missing !== undefined) throw new Error(`${id} is not ready: ${JSON.stringify(missing)}`);
+  }
+  if (view.level !== undefined) {
+    const { current, highest, heldAt, behind } = view.level;
+    // A stopped node holds the level where it is. A running one is about to report its own.
+    const supported = behind.map(({ node, level }) => level ?? (ids.includes(node) ? highest : current));
+    if (levelOf(map) < Math.min(highest, heldAt ?? highest, ...supported))
+      throw new Error('the feature level is rising');
+  }
+  if (view.moves.length + view.waitingMoves > 0) throw new Error('replicas are moving');
+  if (!areLeadersBalanced(situation)) throw new Error('leaderships are moving to the preferred nodes');
+  return true;
+}

@@ -337,7 +337,9 @@ const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools|harness)\/
 /** Composition roots, which assemble a program, and the modules that each may import. */
 export const roots = {
   'src/node/main.ts': nodeModules,
+  'src/node/run-node.ts': nodeModules,
   'src/node/serve.ts': nodeModules,
+  'src/node/services.ts': nodeModules,
   'src/index.ts': ['base', 'client/direct', 'client/locks', 'client/sdk', 'protocol/transport'],
   'src/tools/faults/main.ts': allowed['tools/faults'],
   'src/tools/test-supervisor/main.ts': allowed['tools/test-supervisor'],
@@ -352,7 +354,7 @@ export const roots = {
  */
 export const builders = { connectNats: 'protocol/transport', openEngine: 'storage/engine', nodeDisk: 'storage/wal' };
 export const builderUsers =
-  /^src\/(index|node\/main|tools\/(faults|test-supervisor)\/main|client\/(connection|sdk)\/connect|harness\/benchmarks\/(main|load-process|bare\/member))\.ts$/;
+  /^src\/(index|node\/run-node|tools\/(faults|test-supervisor)\/main|client\/(connection|sdk)\/connect|harness\/benchmarks\/(main|load-process|bare\/member))\.ts$/;
 
 /** Package -> the only files or folders that may import it. */
 export const oneDoor = {

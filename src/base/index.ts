@@ -25,6 +25,7 @@ export * from './ordered-keys.js';
 export * from './package-root.js';
 export * from './random.js';
 export { repeatedField } from './repeated-field.js';
+export { retryUntilAvailable } from './retry.js';
 export * from './shown-bytes.js';
 export * from './sync-directory.js';
 export * from './text-file.js';

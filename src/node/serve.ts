@@ -1,26 +1,31 @@
 /**
  * Puts one incarnation of a node together from its open files: the stores, the NATS connection, the cluster node with
- * its Raft groups, the in-process client, and the public services. `main.ts` supplies the adapters.
+ * its Raft groups, and the services of `services.ts`. `run-node.ts` supplies the adapters.
  */
 import { join } from 'node:path';
-import { isRingraftError, type Logger, parseNatsAddress, RingraftError, systemRandom } from '../base/index.js';
+import {
+  isRingraftError,
+  type Logger,
+  parseNatsAddress,
+  RingraftError,
+  retryUntilAvailable,
+  systemRandom,
+} from '../base/index.js';
 import { connectForChanges, remoteOf } from '../client/connection/index.js';
 import { connectClient } from '../client/direct/index.js';
-import { MirrorKeeper, OtherSites } from '../client/mirror/index.js';
-import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
+import { type ClusterConfig } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
 import { type Bus, CredentialWatch, LeafLink } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
 import { isDiskFullError, type WaitingEngine } from '../storage/engine/index.js';
 import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
 import type { openWal } from '../storage/wal/index.js';
-import { startService, streamNamesSubject, usualLimits, warnOfStreams } from './api/index.js';
+import { streamNamesSubject } from './api/index.js';
 import { beginningOf, ClusterNode, foundingMap, type Origin } from './cluster/index.js';
 import {
   type ClaimedDirectory,
   CpuContention,
   type DaemonFlags,
-  exitCodeOf,
   type Member,
   type MemoryGuard,
   type MemoryPlan,
@@ -29,25 +34,14 @@ import {
   type OpenState,
   type ParentLink,
   packageVersion,
-  type Running,
-  retryUntilAvailable,
   Sibling,
   spaceOf,
   startTracing,
   type Tracing,
 } from './daemon/index.js';
 import type { NodeSurroundings } from './faults/index.js';
-import { startJetStream } from './jetstream-api/index.js';
-import { type DiskSpaceMonitor, type Host, logFacts } from './multiraft/index.js';
-import {
-  greatestRevision,
-  hasSeen,
-  joinedTokens,
-  rewoundToken,
-  type SiteDots,
-  Watches,
-  withoutLineage,
-} from './watch/index.js';
+import { type ServicePorts, type Services, startServices } from './services.js';
+import { type DiskSpaceMonitor, logFacts } from './multiraft/index.js';
 
 /** The smallest `max_payload` that a node works with: four times the longest key, plus overhead. */
 const minPayloadBytes = 32 * 1024;
@@ -80,7 +74,7 @@ export type Opened = OpenedFiles & {
   readonly engine: WaitingEngine;
   readonly renewState: (reason: string) => void;
   readonly beginAnew: () => void;
-  /** Called with a fatal error before the process exits. */
+  /** Called with a fatal error, after which no response may be sent. */
   readonly onFailure: (error: unknown) => void;
 };
 
@@ -88,93 +82,88 @@ type Context = Setting & { readonly version: string; readonly stopping: AbortSig
 type Storage = Awaited<ReturnType<typeof openStorage>>;
 type Connected = Context & { readonly bus: Bus };
 type StartState = Awaited<ReturnType<typeof beginningOf>>;
-type Serving = Connected & {
-  readonly host: Host;
-  readonly client: Awaited<ReturnType<typeof connectClient>>;
-  readonly tracer: Tracing | undefined;
-};
 
-/** Starts the parts in order. If `stopping` is aborted on the way, the result stops those that were started. */
-export async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): Promise<Running> {
-  const { config, nodeId, directory, logger, clock, view, parent } = setting;
+/** The steps that stop what has been started. They run from last to first. */
+export type StopSteps = (() => void | Promise<void>)[];
+
+/** Starts the parts in order, and adds to `stops` as it goes. Returns early if `stopping` is aborted. */
+export async function serve(setting: Setting, opened: Opened, stopping: AbortSignal, stops: StopSteps): Promise<void> {
+  const { config, nodeId, directory, memory, logger, clock, view, parent } = setting;
   const version = packageVersion();
   const context = { ...setting, version, stopping };
 
-  const storage = await openStorage(context, opened);
+  const storage = await openStorage(context, opened, stops);
   const bus = await connectToNats(context);
-  if (bus === undefined) return { stop: storage.close };
+  if (bus === undefined) return;
+  stops.push(() => bus.close());
   const credentials = new CredentialWatch({ clock, logger, bus }, config);
-  const close = async (): Promise<void> => {
-    credentials.stop();
-    await bus.close();
-    await storage.close();
-  };
+  stops.push(() => credentials.stop());
   checkMaxPayload(bus);
   const connected = { ...context, bus };
 
   const sibling = siblingOf(connected, storage);
   const followWish = (): void => void sibling?.followWish(() => parent?.tellLeft());
   const origin = sibling === undefined ? ownOrigin(setting) : await sibling.origin(() => ownOrigin(setting));
-  if (origin === undefined) {
-    followWish();
-    return { stop: close };
-  }
+  if (origin === undefined) return followWish();
   const beginning = await enterCluster(connected, opened, storage, origin);
-  if (beginning === undefined) return { stop: close };
+  if (beginning === undefined) return;
 
   const tracer = await startTracing({ clock, logger, nodeId, cluster: config.cluster, version });
+  // The last spans are exported after everything else, because the collector may be slow.
+  stops.unshift(() => tracer?.stop());
   const node = await startNode({ ...connected, tracer }, opened, storage, origin, beginning);
+  let services: Services | undefined;
+  stops.push(() => services?.client.close());
+  stops.push(() => node.stop());
   const { host } = node;
   if (setting.guard !== undefined) setting.guard.onCachePart = () => host.resizeCaches();
   host.resizeCaches();
-  const client = await connectOwnClient(connected, host);
-  if (client === undefined) return { stop: () => node.stop().then(close) };
   const holders = { engine: opened.engine, stores: [storage.store, storage.objects], host };
   host.statusSources.push(credentials, {
     get status() {
       return { memory: memoryStatus(holders) };
     },
   });
-  view.status = () => host.status;
-  host.transactionClient = client.homeDoor;
 
-  const serving = { ...connected, host, client, tracer };
-  const watches = startWatches(serving);
-  const { service, jetStream } = startApis(serving, watches);
-  const mirrors = startMirrors(serving, watches);
+  const ports: ServicePorts = {
+    ...{ bus, clock, logger, stopping, tracer },
+    random: systemRandom,
+    connectRemote: (from, onFailing) => connectForChanges(remoteOf(config, from), onFailing),
+    connectLeaf: () => connectLeaf(connected),
+  };
+  services = await startServices(host, ports, { ...config, nodeId, version, admission: memory.service });
+  if (services === undefined) return;
+  view.status = () => host.status;
+  stops.push(services.stop, () => {
+    view.status = undefined;
+    sibling?.stop();
+  });
 
   const servers = config.nats.servers.map((server) => parseNatsAddress(server).shown);
   logger.info({ directory, servers, shards: beginning.map.shards.length, version }, 'serving');
   parent?.tellServing();
   followWish();
-  return {
-    async stop() {
-      view.status = undefined;
-      sibling?.stop();
-      await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
-      await node.stop();
-      await client.close();
-      await close();
-      await tracer?.stop();
-    },
-  };
 }
 
-/** Opens the two stores and the node's metadata on the engine. `close` also closes the log and the engine. */
+/** Opens the two stores and the node's metadata on the engine. Its stop steps also close the log and the engine. */
 async function openStorage(
   { directory, memory, diskSpace, guard, logger, clock }: Context,
   { engine, wal, onFailure }: Opened,
+  stops: StopSteps,
 ) {
   let isClosed = false;
+  stops.push(() => engine.close());
+  stops.push(() => {
+    isClosed = true;
+    return wal.close();
+  });
   const onFatal = (error: unknown): void => {
     // Background work that outlives the files fails only because they are closed. It is redone at the next start.
     if (isClosed) return;
     // The node is stopping on a full disk. Whatever the engine could not write is in the log.
     if (engine.hasStoppedWaiting && isDiskFullError(error)) return;
-    // No response may be sent after a fatal error, so the process exits without cleanup and without draining NATS.
     logger.error({ error: error instanceof Error ? (error.stack ?? error.message) : String(error) }, 'stopping: fatal');
     onFailure(error);
-    process.exit(exitCodeOf(error));
   };
   for (const note of wal.notes) logger.warn({}, note);
   const files = nodeSnapshotFiles(join(directory, 'staging'));
@@ -194,21 +183,16 @@ async function openStorage(
   diskSpace.backlogBytes = () => store.pendingWriteBytes + objects.pendingWriteBytes;
   if (guard !== undefined) guard.backlog = { wal, store, engine };
   const notebook = new NodeMetadata(engine, clock);
-  const close = async (): Promise<void> => {
+  stops.push(async () => {
     try {
       await objects.close();
       await store.close();
     } catch (error) {
       if (!isDiskFullError(error)) throw error;
       logger.warn({}, 'the disk is full: writes that the engine could not store remain in the log');
-    } finally {
-      isClosed = true;
-      // No data is lost if the engine could not write everything, because the rest is in the log.
-      await wal.close();
-      await engine.close();
     }
-  };
-  return { files, store, objects, notebook, onFatal, close };
+  });
+  return { files, store, objects, notebook, onFatal };
 }
 
 /** Waits for NATS. Resolves with undefined if stopped first. */
@@ -262,7 +246,7 @@ function enterCluster(
 
 /** Starts the Raft groups, the leaderless replicas and this node's part in cluster management. */
 function startNode(
-  context: Connected & Pick<Serving, 'tracer'>,
+  context: Connected & { readonly tracer: Tracing | undefined },
   { engine, wal, isDamaged, lostState, renewState, beginAnew }: Opened,
   { files, store, objects, notebook, onFatal }: Storage,
   origin: Origin,
@@ -316,100 +300,11 @@ const limitsOf = ({ config, memory }: Setting, shards: number) => ({
   trailingLogBytes: Math.max(16 * 1024, Math.floor(memory.log.trailingBytes / shards)),
 });
 
-/**
- * Connects the in-process client that serves the public API. It reaches the shards led here without NATS. The Raft
- * groups are already running, so a node that starts in a network partition serves its peers as soon as they are
- * reachable. Resolves with undefined if stopped first.
- */
-function connectOwnClient({ config, bus, clock, logger, stopping }: Connected, { door }: Host) {
-  return retryUntilAvailable(() => connectClient(bus, { cluster: config.cluster, clock, door }), {
-    ...{ clock, logger, stopping },
-    what: 'the cluster',
-    isFinal: (error) => isRingraftError(error, 'CLOSED'),
-  });
-}
-
-function startWatches({ config: { cluster }, nodeId, bus, clock, host, client }: Serving): Watches {
-  const watches = new Watches({
-    bus,
-    clock,
-    cluster,
-    nodeId,
-    own: host.changes,
-    map: host.homes,
-    copies: host.watchedCopies,
-    otherSites: new OtherSites({ clock: host.clusterClock, client }),
-    client,
-  });
-  host.onBuckets = () => watches.onMap();
-  return watches;
-}
-
-/** What JetStream consumers need. */
-function deliveryOf({ config, nodeId, memory, bus, clock, logger }: Serving, watches: Watches) {
+function connectLeaf({ config, nodeId, bus, logger }: Connected): LeafLink | undefined {
   const { cluster, nats, jetstreamLeafServers: servers } = config;
-  const leaf =
-    servers &&
-    new LeafLink({ ...nats, servers, name: `ringraft ${cluster} ${nodeId}` }, bus, (problem) => {
-      if (problem === undefined) logger.info({}, 'JetStream consumers are served');
-      else logger.warn({ problem }, 'JetStream consumers cannot be served');
-    });
-  return { leaf, watches, clock, cluster, maxBytes: (memory.service.limits ?? usualLimits).maxBytes };
-}
-
-/** Starts the NATS API and, if it is configured, the JetStream-compatible API. */
-function startApis(serving: Serving, watches: Watches) {
-  const { config, nodeId, version, memory, bus, clock, logger, host, client, tracer } = serving;
-  const { cluster } = config;
-  const service = startService(bus, client, {
-    prefix: config.subjectPrefix,
-    cluster,
-    version,
-    nodeId,
-    clock: host.clusterClock,
-    map: () => host.maps.current,
-    watches,
-    tracer,
-    ...memory.service,
+  if (servers === undefined) return undefined;
+  return new LeafLink({ ...nats, servers, name: `ringraft ${cluster} ${nodeId}` }, bus, (problem) => {
+    if (problem === undefined) logger.info({}, 'JetStream consumers are served');
+    else logger.warn({ problem }, 'JetStream consumers cannot be served');
   });
-  const { jetstreamDomain: domain, jetstreamDefault: isDefault, jetstreamManagesBuckets: managesBuckets } = config;
-  const { responder } = service;
-  host.counting.push(service.ranges, responder.refusals, responder);
-  const jetStream = servesJetStream(config)
-    ? startJetStream(bus, client, {
-        domain,
-        isDefault,
-        managesBuckets,
-        responder,
-        logger,
-        delivery: deliveryOf(serving, watches),
-      })
-    : undefined;
-  const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
-  const ownSubjects = roots.map((root) => `${root}.>`);
-  warnOfStreams(bus, ownSubjects, { clock, logger });
-  return { service, jetStream };
-}
-
-function startMirrors({ config, nodeId, clock, logger, host, client }: Serving, { ordered }: Watches): MirrorKeeper {
-  const mirrors = new MirrorKeeper({
-    clock,
-    clusterClock: host.clusterClock,
-    random: systemRandom,
-    logger,
-    nodeId,
-    client,
-    connect: (from, onFailing) => connectForChanges(remoteOf(config, from), onFailing),
-    map: () => host.maps.current,
-    leadsAt: (position) => host.homes.leaderOf(host.homes.shardAt(position)) === nodeId,
-    tokens: { joined: joinedTokens, greatestRevision, withoutLineage, rewound: rewoundToken },
-    ordered,
-    sites: {
-      settled: async (signal) => host.sites?.settled(signal),
-      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.shards, events as SiteDots),
-      forget: (bucketId, beforeMs) => host.sites?.forget(bucketId, beforeMs),
-    },
-  });
-  host.mirrors = mirrors;
-  return mirrors;
 }

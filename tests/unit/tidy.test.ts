@@ -121,7 +121,7 @@ test('files do not import each other in a cycle, even for types', (t) => {
 
 test('the check accepts what the rules allow', (t) => {
   t.is(breach('src/base/a.ts', 'list.push({ ...row, id }, [...rows], size(...rows));\n'), '');
-  t.is(breach('src/node/main.ts', "import { connectNats } from '../protocol/transport/index.js';\n"), '');
+  t.is(breach('src/node/run-node.ts', "import { connectNats } from '../protocol/transport/index.js';\n"), '');
   t.is(breach('src/protocol/transport/index.ts', "export { connectNats } from './nats-bus.js';\n"), '');
   t.is(breach('src/node/multiraft/a.ts', "import { type Bus, lanes } from '../../protocol/transport/index.js';\n"), '');
   t.is(breach('src/harness/chaos/a.ts', "import { connect } from 'nats';\n"), '');

@@ -19,7 +19,7 @@ export * from './open-state.js';
 export { packageVersion } from './package-version.js';
 export { ParentLink } from './parent-link.js';
 export * from './restart-loop.js';
-export { retryUntilAvailable } from './retry.js';
+export { scopedClock } from './scoped-clock.js';
 export { Sibling } from './sibling.js';
 export * from './signals.js';
 export * from './start-space.js';

@@ -26,7 +26,7 @@ import {
 import type { NodeMetadata } from '../../storage/state-machine/index.js';
 import { decodeSavedMap, type Origin } from '../cluster/index.js';
 import type { Member } from './members.js';
-import { retryUntilAvailable } from './retry.js';
+import { retryUntilAvailable } from '../../base/index.js';
 import { type Marker, SiblingMarkers } from './sibling-markers.js';
 import { retryWhileDiskIsFull } from './start-space.js';
 

@@ -71,6 +71,7 @@ export class DiskSpaceMonitor {
   private valueFileBytes = 0;
   private isStarted = false;
   private timer: Timer | undefined;
+  private lastCheck: Promise<void> | undefined;
   private stopped = false;
   private readonly listeners = new Set<() => void>();
 
@@ -132,16 +133,19 @@ export class DiskSpaceMonitor {
   }
 
   private async goOn(): Promise<void> {
-    await this.look();
+    this.lastCheck = this.look();
+    await this.lastCheck;
     if (this.stopped) return;
     const spare = this.freeBytes - this.reserveBytes;
     const delayMs = Math.min(latestMs, Math.max(soonestMs, spare / fillBytesPerMs));
     this.timer = this.parts.clock.after(delayMs, () => void this.goOn());
   }
 
-  stop(): void {
+  /** Resolves when the periodic check no longer writes the files of the reserve. */
+  async stop(): Promise<void> {
     this.stopped = true;
     this.timer?.cancel();
+    await this.lastCheck;
   }
 
   async look(): Promise<void> {

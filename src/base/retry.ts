@@ -2,7 +2,9 @@
  * Waits for a dependency of the node to become available, since services that are started together come up in any
  * order.
  */
-import { type Clock, isRingraftError, type Logger, messageOf, pause } from '../../base/index.js';
+import { type Clock, pause } from './clock.js';
+import { isRingraftError, messageOf } from './errors.js';
+import type { Logger } from './logger.js';
 
 const defaultPauseMs = 100;
 

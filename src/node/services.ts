@@ -1,0 +1,175 @@
+/**
+ * The services that a node runs beside its shards: its own client, watches, the NATS API, the JetStream API and
+ * mirrors. kvd, the simulations and the tests of counts all start them here, each with its own ports.
+ */
+import { type Clock, isRingraftError, type Logger, type NodeId, type Random } from '../base/index.js';
+import { connectClient } from '../client/direct/index.js';
+import { MirrorKeeper, type MirrorKeeperParts, OtherSites } from '../client/mirror/index.js';
+import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
+import type { Bus, LeafPort } from '../protocol/transport/index.js';
+import { type ServiceOptions, startService, usualLimits, warnOfStreams } from './api/index.js';
+import { startJetStream } from './jetstream-api/index.js';
+import type { Host } from './multiraft/index.js';
+import { retryUntilAvailable } from '../base/index.js';
+import {
+  greatestRevision,
+  hasSeen,
+  joinedTokens,
+  rewoundToken,
+  type SiteDots,
+  Watches,
+  type WatchesParts,
+  withoutLineage,
+} from './watch/index.js';
+
+export type ServicePorts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  /** Ends the wait for the cluster. */
+  readonly stopping: AbortSignal;
+  /** Connects a mirror to its source cluster. */
+  readonly connectRemote: MirrorKeeperParts['connect'];
+  /** Called once if the JetStream API is served. Without a leaf connection, the API refuses consumers. */
+  readonly connectLeaf?: () => LeafPort | undefined;
+  readonly tracer?: ServiceOptions['tracer'];
+};
+
+export type ServicesConfig = Pick<ClusterConfig, 'cluster' | 'subjectPrefix'> &
+  Partial<Pick<ClusterConfig, 'jetstreamDomain' | 'jetstreamDefault' | 'jetstreamManagesBuckets'>> & {
+    readonly nodeId: NodeId;
+    readonly version: string;
+    readonly admission?: Pick<ServiceOptions, 'limits' | 'waitingLimits'>;
+    readonly watchCache?: Pick<WatchesParts, 'recentBytes'>;
+    readonly ownClient?: { readonly timeoutMs: number };
+  };
+
+type Client = Awaited<ReturnType<typeof connectClient>>;
+
+export type Services = {
+  /** The caller closes it after the host has stopped, because the host's transactions use it until then. */
+  readonly client: Client;
+  readonly watches: Watches;
+  /** Stops accepting requests, and resolves when those in flight are answered. */
+  stop(): Promise<void>;
+};
+
+type Context = ServicePorts & { readonly host: Host; readonly client: Client; readonly config: ServicesConfig };
+
+/** Waits for the cluster, starts the services and attaches them to the host. Resolves with undefined if stopped first. */
+export async function startServices(
+  host: Host,
+  ports: ServicePorts,
+  config: ServicesConfig,
+): Promise<Services | undefined> {
+  const client = await connectOwnClient(host, ports, config);
+  if (client === undefined) return undefined;
+  host.transactionClient = client.homeDoor;
+  const context = { ...ports, host, client, config };
+  const watches = startWatches(context);
+  const { service, jetStream } = startApis(context, watches);
+  const mirrors = startMirrors(context, watches);
+  return {
+    client,
+    watches,
+    async stop() {
+      await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
+    },
+  };
+}
+
+/**
+ * Connects the in-process client that serves the public API. It reaches the shards led here without NATS. The Raft
+ * groups are already running, so a node that starts in a network partition serves its peers as soon as they are
+ * reachable. Resolves with undefined if stopped first.
+ */
+function connectOwnClient(
+  { door }: Host,
+  { bus, clock, random, logger, stopping }: ServicePorts,
+  config: ServicesConfig,
+) {
+  const options = { ...config.ownClient, cluster: config.cluster, clock, random, door };
+  return retryUntilAvailable(() => connectClient(bus, options), {
+    ...{ clock, logger, stopping },
+    what: 'the cluster',
+    isFinal: (error) => isRingraftError(error, 'CLOSED'),
+  });
+}
+
+function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, host, client }: Context): Watches {
+  const watches = new Watches({
+    ...watchCache,
+    bus,
+    clock,
+    cluster,
+    nodeId,
+    own: host.changes,
+    map: host.homes,
+    copies: host.watchedCopies,
+    otherSites: new OtherSites({ clock: host.clusterClock, client }),
+    client,
+  });
+  host.onBuckets = () => watches.onMap();
+  return watches;
+}
+
+/** Starts the NATS API and, if it is configured, the JetStream-compatible API. */
+function startApis(context: Context, watches: Watches) {
+  const { config, bus, clock, logger, host, client, tracer, connectLeaf } = context;
+  const { cluster, nodeId, version, admission } = config;
+  const service = startService(bus, client, {
+    prefix: config.subjectPrefix,
+    cluster,
+    version,
+    nodeId,
+    clock: host.clusterClock,
+    map: () => host.maps.current,
+    watches,
+    tracer,
+    ...admission,
+  });
+  const { jetstreamDomain: domain, jetstreamDefault: isDefault, jetstreamManagesBuckets: managesBuckets } = config;
+  const { responder } = service;
+  host.counting.push(service.ranges, responder.refusals, responder);
+  const { maxBytes } = admission?.limits ?? usualLimits;
+  const jetStream = servesJetStream(config)
+    ? startJetStream(bus, client, {
+        domain,
+        isDefault,
+        managesBuckets,
+        responder,
+        logger,
+        delivery: { leaf: connectLeaf?.(), watches, clock, cluster, maxBytes },
+      })
+    : undefined;
+  const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
+  const ownSubjects = roots.map((root) => `${root}.>`);
+  warnOfStreams(bus, ownSubjects, { clock, logger });
+  return { service, jetStream };
+}
+
+function startMirrors(context: Context, { ordered }: Watches): MirrorKeeper {
+  const { clock, random, logger, host, client, connectRemote } = context;
+  const { nodeId } = context.config;
+  const mirrors = new MirrorKeeper({
+    clock,
+    clusterClock: host.clusterClock,
+    random,
+    logger,
+    nodeId,
+    client,
+    connect: connectRemote,
+    map: () => host.maps.current,
+    leadsAt: (position) => host.homes.leaderOf(host.homes.shardAt(position)) === nodeId,
+    tokens: { joined: joinedTokens, greatestRevision, withoutLineage, rewound: rewoundToken },
+    ordered,
+    sites: {
+      settled: async (signal) => host.sites?.settled(signal),
+      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.shards, events as SiteDots),
+      forget: (bucketId, beforeMs) => host.sites?.forget(bucketId, beforeMs),
+    },
+  });
+  host.mirrors = mirrors;
+  return mirrors;
+}

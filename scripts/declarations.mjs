@@ -1,54 +1,78 @@
 #!/usr/bin/env node
-// Writes dist/lib/index.d.ts and kv.d.ts: all types that src/index.ts and src/client/nats-kv/index.ts export or need, each in one file that asks for
-// no package but @types/node. The tool that gathers them brings a compiler of its own; it takes seconds, so what it made is kept for as
-// long as the types stay the same.
+// Writes dist/lib/*.d.ts: all types that an entry point exports or needs, in one file that asks for no package but @types/node.
+// Also writes API Extractor's report of each entry point to dist/api. That tool brings a compiler of its own and takes seconds, so
+// its output is kept for as long as the types stay the same.
 import { createHash } from 'node:crypto';
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import { Extractor, ExtractorConfig } from '@microsoft/api-extractor';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 /** What `tsc -p tsconfig.types.json` writes. */
 const emitted = join(root, '.build', 'types');
 const target = join(root, 'dist', 'lib');
+/** API Extractor's output. */
+const extracted = join(root, '.build', 'extracted');
 /** By the name of the file: where its types begin. */
-const entries = { index: ['src', 'index.d.ts'], kv: ['src', 'client', 'nats-kv', 'index.d.ts'] };
+const entries = {
+  index: join(emitted, 'src', 'index.d.ts'),
+  kv: join(emitted, 'src', 'client', 'nats-kv', 'index.d.ts'),
+  testing: join(emitted, 'src', 'tools', 'testing', 'test-cluster.d.ts'),
+};
 
 function hashOf(directory) {
   const hash = createHash('sha256').update(readFileSync(fileURLToPath(import.meta.url)));
   for (const name of readdirSync(directory, { recursive: true }).sort()) {
     if (name.endsWith('.d.ts')) hash.update(name).update(readFileSync(join(directory, name)));
   }
-  return `// ${hash.digest('hex')}\n`;
+  return hash.digest('hex');
 }
 
-function gather(entry, gathered) {
+function configOf(name) {
   // With the browser's globals in scope, a type that shares a name with one of them, such as `History`, would be renamed.
   const scope = { lib: ['es2023'], types: ['node'] };
   const compilerOptions = { module: 'nodenext', target: 'es2022', ...scope, strict: true, skipLibCheck: true };
-  const config = ExtractorConfig.prepare({
-    configObject: {
-      projectFolder: root,
-      mainEntryPointFilePath: entry,
-      compiler: { overrideTsconfig: { compilerOptions, files: [entry] } },
-      apiReport: { enabled: false },
-      docModel: { enabled: false },
-      tsdocMetadata: { enabled: false },
-      dtsRollup: { enabled: true, untrimmedFilePath: gathered },
+  const isSelfContained = name !== 'testing';
+  return {
+    projectFolder: root,
+    mainEntryPointFilePath: entries[name],
+    compiler: { overrideTsconfig: { compilerOptions, files: Object.values(entries) } },
+    newlineKind: 'lf',
+    apiReport: {
+      enabled: true,
+      reportFileName: name,
+      reportFolder: join(extracted, 'api'),
+      reportTempFolder: extracted,
+      // `withAllTypesExported` makes these public too.
+      includeForgottenExports: isSelfContained,
     },
-    configObjectFullPath: undefined,
-    packageJsonFullPath: join(root, 'package.json'),
-  });
-  const { errorCount } = Extractor.invoke(config, {
-    localBuild: true,
-    messageCallback: (message) => {
-      // Warnings are about its own way of marking what is public.
-      if (message.logLevel !== 'error') message.logLevel = 'none';
-    },
-  });
-  if (errorCount > 0) throw new Error('the types of the library could not be gathered');
-  return readFileSync(gathered, 'utf8');
+    docModel: { enabled: false },
+    tsdocMetadata: { enabled: false },
+    dtsRollup: { enabled: isSelfContained, untrimmedFilePath: join(extracted, `${name}.d.ts`) },
+  };
+}
+
+async function extract() {
+  const { CompilerState, Extractor, ExtractorConfig } = await import('@microsoft/api-extractor');
+  rmSync(extracted, { recursive: true, force: true });
+  mkdirSync(join(extracted, 'api'), { recursive: true });
+  let compilerState;
+  for (const name of Object.keys(entries)) {
+    const config = ExtractorConfig.prepare({
+      configObject: configOf(name),
+      packageJsonFullPath: join(root, 'package.json'),
+    });
+    compilerState ??= CompilerState.create(config);
+    const { errorCount } = Extractor.invoke(config, {
+      compilerState,
+      localBuild: true,
+      messageCallback: (message) => {
+        // Warnings are about its own way of marking what is public.
+        if (message.logLevel !== 'error') message.logLevel = 'none';
+      },
+    });
+    if (errorCount > 0) throw new Error('the types of the library could not be gathered');
+  }
 }
 
 /**
@@ -80,13 +104,15 @@ function withAllTypesExported(text, values) {
 // The compiler does not emit this file, since protobufjs wrote it as a declaration.
 const messageTypes = join('src', 'protocol', 'proto', 'generated', 'messages.d.ts');
 cpSync(join(root, messageTypes), join(emitted, messageTypes));
-const stamp = hashOf(emitted);
+const [stamp, hash] = [join(extracted, 'stamp'), hashOf(emitted)];
+if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== hash) {
+  await extract();
+  writeFileSync(stamp, hash);
+}
+cpSync(join(extracted, 'api'), join(root, 'dist', 'api'), { recursive: true });
 mkdirSync(target, { recursive: true });
-for (const [name, path] of Object.entries(entries)) {
-  const gathered = join(root, '.build', `${name}.d.ts`);
-  const known = existsSync(gathered) ? readFileSync(gathered, 'utf8') : '';
-  const text = known.startsWith(stamp) ? known.slice(stamp.length) : gather(join(emitted, ...path), gathered);
-  if (text !== known) writeFileSync(gathered, `${stamp}${text}`);
+for (const name of ['index', 'kv']) {
+  const text = readFileSync(join(extracted, `${name}.d.ts`), 'utf8');
   const values = Object.keys(await import(pathToFileURL(join(target, `${name}.js`))));
   // The compiler looks for Node's types only where it is told to.
   writeFileSync(
@@ -96,7 +122,7 @@ for (const [name, path] of Object.entries(entries)) {
 }
 
 // `ringraft/testing` must use the library's own `Store`: a copy of a class with private members would be another type.
-const testing = readFileSync(join(emitted, 'src', 'tools', 'testing', 'test-cluster.d.ts'), 'utf8');
+const testing = readFileSync(entries.testing, 'utf8');
 if (/from '(?!\.\.\/\.\.\/client\/sdk\/index\.js')/.test(testing)) {
   throw new Error('the types of ringraft/testing may mention only public types of the SDK');
 }

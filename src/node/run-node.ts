@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path';
 import { type Clock, isRingraftError, type Logger, messageOf, systemClock } from '../base/index.js';
+import type { ClusterConfig } from '../protocol/config/index.js';
 import { openHttpEndpoint, type Pages } from '../protocol/metrics/index.js';
 import { initHash } from '../protocol/ring/index.js';
 import { connectNats, lanes } from '../protocol/transport/index.js';
@@ -17,7 +18,9 @@ import {
   diskReserveBytes,
   exitCodeOf,
   exitCodes,
+  type Member,
   MemoryGuard,
+  type MemoryPlan,
   machineMemory,
   memoryPlan,
   type NodeView,
@@ -31,11 +34,9 @@ import {
   retryWhileDiskIsFull,
   runRestartLoop,
   StateDirectory,
+  scopedClock,
   segmentSpace,
   spaceOf,
-  scopedClock,
-  type Member,
-  type MemoryPlan,
   withFullDiskHandling,
   withinDiskReserve,
   withSpaceToStart,
@@ -44,7 +45,6 @@ import {
 import { type NodeSurroundings, takeFaultsFrom } from './faults/index.js';
 import { logFacts } from './multiraft/index.js';
 import { type Given, type OpenedFiles, type Setting, type StopSteps, serve } from './serve.js';
-import type { ClusterConfig } from '../protocol/config/index.js';
 
 export type NodeOptions = {
   readonly flags: DaemonFlags;
@@ -65,6 +65,7 @@ export type NodeOptions = {
   readonly parent?: ParentLink | undefined;
   /** Called with the size of every received message. */
   readonly onPayload?: (bytes: number) => void;
+  readonly onConnection?: Given['onConnection'];
 };
 
 /** Reports the node's first failure, and stops the node. */
@@ -77,7 +78,7 @@ type Failures = {
 
 /** Settles when the node has stopped and released its files, sockets and timers. Rejects if the node has failed. */
 export async function runNode(options: NodeOptions): Promise<void> {
-  const { flags, config, member, logger, parent, onPayload } = options;
+  const { flags, config, member, logger, parent, onPayload, onConnection } = options;
   const failed = new AbortController();
   const stopping = AbortSignal.any([options.stopping, failed.signal]);
   const failures = failuresOf(options, failed);
@@ -88,7 +89,7 @@ export async function runNode(options: NodeOptions): Promise<void> {
     if (memory.warning !== undefined) logger.warn({}, memory.warning);
     const endpoint = parent === undefined ? await servePages(flags, nodePages(view), logger) : undefined;
     stops.push(() => endpoint?.close());
-    const given = { ...member, flags, config, memory, logger, view, parent };
+    const given = { ...member, flags, config, memory, logger, view, parent, onConnection };
     const setting = await prepare(given, clock, stopping, onPayload);
     stops.push(() => setting?.diskSpace.stop());
     if (setting !== undefined) await runRestartLoop((again) => start(setting, stopping, again, failures), stopping);
@@ -170,6 +171,7 @@ async function prepare(
   const nats = { ...config.nats, name: `ringraft ${config.cluster} ${nodeId}` };
   const connectBus = async () => {
     const bus = await connectNats(nats, lanes, onPayload);
+    given.onConnection?.(bus);
     // A stopping node does not wait for this attempt, so nothing else would close the connection.
     if (stopping.aborted) await bus.close();
     return bus;

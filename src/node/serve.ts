@@ -13,7 +13,7 @@ import {
 } from '../base/index.js';
 import { connectForChanges, remoteOf } from '../client/connection/index.js';
 import { connectClient } from '../client/direct/index.js';
-import { type ClusterConfig } from '../protocol/config/index.js';
+import type { ClusterConfig } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
 import { type Bus, CredentialWatch, LeafLink } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
@@ -40,8 +40,8 @@ import {
   type Tracing,
 } from './daemon/index.js';
 import type { NodeSurroundings } from './faults/index.js';
-import { type ServicePorts, type Services, startServices } from './services.js';
 import { type DiskSpaceMonitor, logFacts } from './multiraft/index.js';
+import { type ServicePorts, type Services, startServices } from './services.js';
 
 /** The smallest `max_payload` that a node works with: four times the longest key, plus overhead. */
 const minPayloadBytes = 32 * 1024;
@@ -56,6 +56,8 @@ export type Given = Member & {
   readonly view: NodeView;
   /** Undefined unless a supervisor forked this process. */
   readonly parent: ParentLink | undefined;
+  /** Receives each connection to the cluster's NATS servers. Closing them all silences the node at once. */
+  readonly onConnection: ((connection: Pick<Bus, 'close'>) => void) | undefined;
 };
 
 /** What the process keeps across restarts of the node. */
@@ -300,11 +302,13 @@ const limitsOf = ({ config, memory }: Setting, shards: number) => ({
   trailingLogBytes: Math.max(16 * 1024, Math.floor(memory.log.trailingBytes / shards)),
 });
 
-function connectLeaf({ config, nodeId, bus, logger }: Connected): LeafLink | undefined {
+function connectLeaf({ config, nodeId, bus, logger, onConnection }: Connected): LeafLink | undefined {
   const { cluster, nats, jetstreamLeafServers: servers } = config;
   if (servers === undefined) return undefined;
-  return new LeafLink({ ...nats, servers, name: `ringraft ${cluster} ${nodeId}` }, bus, (problem) => {
+  const leaf = new LeafLink({ ...nats, servers, name: `ringraft ${cluster} ${nodeId}` }, bus, (problem) => {
     if (problem === undefined) logger.info({}, 'JetStream consumers are served');
     else logger.warn({ problem }, 'JetStream consumers cannot be served');
   });
+  onConnection?.(leaf);
+  return leaf;
 }

@@ -62,7 +62,7 @@ export type TestClusterOptions = {
   readonly shards?: number;
   /** Added to the cluster's configuration. */
   readonly settings?: Settings | ((nats: NatsServer) => Settings);
-  /** All nodes, or those with these ids, run in this process. They can be stopped and restarted, but not killed or paused. */
+  /** All nodes, or those with these ids, run in this process. They can be stopped, killed and restarted. */
   readonly inProcess?: true | readonly string[];
   /** Environment variables for the kvd processes, in addition to those of this process. */
   readonly environment?: Readonly<Record<string, string>>;
@@ -166,7 +166,7 @@ export class TestCluster {
     const kvd = this.kvd ?? env.RINGRAFT_KVD;
     const node =
       kvd === undefined && (inProcess === true || inProcess.includes(id))
-        ? new InProcessNode(args, env)
+        ? new InProcessNode(args, env, this.processes.get(id)?.exited)
         : new TestProcess(process.execPath, [kvd ?? kvdPath, ...args, '--log-format', 'json'], env, output);
     this.processes.set(id, node);
     return node;
@@ -228,7 +228,7 @@ export class TestCluster {
   async untilSettled(): Promise<void> {
     await this.until('the cluster has settled', () => {
       const ids = [...this.processes].filter(([, node]) => node.isRunning).map(([id]) => id);
-      const isServing = ids.every((id) => this.logOf(id).includes('"serving"'));
+      const isServing = ids.length > 0 && ids.every((id) => this.logOf(id).includes('"serving"'));
       return isServing && this.probe((client) => checkSettled(client, ids));
     });
   }

@@ -1,4 +1,9 @@
-/** A real node, with RocksDB and a NATS connection, in the test's own process. It takes the arguments of kvd. */
+/**
+ * A real node, with RocksDB and a NATS connection, in the test's own process. It takes the arguments of kvd.
+ *
+ * SIGKILL is emulated. The node loses its connections and its files are copied, both in one turn of the event loop. It
+ * then stops unheard, and the copy replaces whatever it has written since.
+ */
 import type { ChildProcess } from 'node:child_process';
 import {
   buildLogger,
@@ -12,21 +17,29 @@ import {
 } from '../../src/node/daemon/index.js';
 import { LogOutput } from '../../src/node/daemon/log-output.js';
 import { runNode } from '../../src/node/run-node.js';
+import { takeCrashImage } from './crash-image.js';
 
 export class InProcessNode {
   readonly log: string[] = [];
   private readonly stopping = new AbortController();
   private readonly ended: Promise<number>;
+  private readonly connections: { close(): Promise<void> }[] = [];
+  private directory: string | undefined;
+  private restoreImage: (() => void) | undefined;
+  private isKilled = false;
   private exitCode: number | undefined;
   private isExitExpected = false;
 
-  constructor(args: readonly string[], env: NodeJS.ProcessEnv) {
-    this.ended = this.run(args, env)
+  /** The node starts once its `predecessor` has released the data directory. */
+  constructor(args: readonly string[], env: NodeJS.ProcessEnv, predecessor?: Promise<unknown>) {
+    this.ended = Promise.resolve(predecessor)
+      .then(() => this.run(args, env))
       .catch((error: Error) => {
         this.log.push(`${error.stack}\n`);
         return exitCodeOf(error);
       })
       .then((code) => {
+        this.restoreImage?.();
         this.exitCode = code;
         return code;
       });
@@ -39,12 +52,18 @@ export class InProcessNode {
     const [member, ...others] = await membersOf(flags, config);
     if (others.length > 0) throw new Error('--processes needs a process');
     const output = new LogOutput((line) => {
-      this.log.push(line.toString());
+      if (!this.isKilled) this.log.push(line.toString());
       return line.length;
     });
     const logger = buildLogger({ level: config.log.level, format: 'json', node: member.nodeId }, output);
     const memory = memoryPlan(config, member.memoryBytes, machineMemory(config, env));
-    await runNode({ flags, config, member, memory, logger, stopping: this.stopping.signal });
+    const onConnection = (connection: (typeof this.connections)[number]): void => {
+      this.connections.push(connection);
+      if (this.isKilled) void connection.close();
+    };
+    this.directory = member.directory;
+    if (!this.isKilled)
+      await runNode({ flags, config, member, memory, logger, onConnection, stopping: this.stopping.signal });
     return exitCodes.stopped;
   }
 
@@ -59,17 +78,25 @@ export class InProcessNode {
   }
 
   get isRunning(): boolean {
-    return this.exitCode === undefined;
+    return this.exitCode === undefined && !this.isKilled;
   }
 
   get hasCrashed(): boolean {
     return !this.isRunning && !this.isExitExpected && this.exitCode !== exitCodes.stopped;
   }
 
-  async signal(signal: NodeJS.Signals): Promise<number> {
-    if (signal !== 'SIGTERM') throw new Error(`${signal} needs a process: leave the node out of \`inProcess\``);
+  /** After SIGKILL the data directory is not yet that of the crash. A test that opens it awaits `exited` first. */
+  async signal(signal: NodeJS.Signals): Promise<number | null> {
+    if (signal !== 'SIGTERM' && signal !== 'SIGKILL')
+      throw new Error(`${signal} needs a process: leave the node out of \`inProcess\``);
+    const { exited } = this;
+    if (signal === 'SIGKILL' && this.isRunning) {
+      this.isKilled = true;
+      if (this.directory !== undefined) this.restoreImage = takeCrashImage(this.directory);
+      await Promise.all(this.connections.map((connection) => connection.close()));
+    }
     this.stopping.abort();
-    return this.exited;
+    return this.isKilled ? null : exited;
   }
 
   async stop(): Promise<void> {

@@ -9,7 +9,7 @@ import type { UsedOfBucket } from '../../src/tools/health/index.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-const cluster = await readyCluster(t, { inProcess: ['n2', 'n3'], shards: 3 });
+const cluster = await readyCluster(t, { inProcess: true, shards: 3 });
 const administrators = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '60s' });
 const applications = await connect({ servers: [cluster.nats.url], timeout: '60s' });
 t.teardown(() => Promise.all([administrators.close(), applications.close()]));

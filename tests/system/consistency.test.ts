@@ -1,5 +1,5 @@
 /**
- * Goal: with real processes, an increment takes effect once whichever node dies, a write with a request id takes effect
+ * Goal: with real nodes, an increment takes effect once whichever node dies, a write with a request id takes effect
  * once however often it is retried, and reads without a leader respond and report their consistency level. Method:
  * SIGKILL to nodes under load.
  */
@@ -40,7 +40,7 @@ function keepCounting(client: RingraftClient, key: string): { readonly tally: Ta
   return { tally, stop };
 }
 
-const cluster = await TestCluster.start({ shards: 1 });
+const cluster = await TestCluster.start({ inProcess: true, shards: 1 });
 t.teardown(() => cluster.stop());
 
 t.test('the total of increments is exact though their leader is killed again and again', async (t) => {

@@ -11,7 +11,7 @@ import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 import { historyOf, versionChecks } from '../support/version-checks.js';
 
-const cluster = await readyCluster(t, { shards: 2 });
+const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
 const client = await cluster.client();
 
 const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);

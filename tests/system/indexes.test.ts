@@ -11,7 +11,7 @@ import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 
-const cluster = await TestCluster.start({ shards: 5 });
+const cluster = await TestCluster.start({ inProcess: true, shards: 5 });
 t.teardown(() => cluster.stop());
 const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '30s' });
 t.teardown(() => store.close());

@@ -19,7 +19,7 @@ const buckets = ['Rooms', 'versions', 'large', 'failover', '_gone', 'renamed'].m
   ...(name === 'versions' && { history: 5 }),
 }));
 const cluster = await readyCluster(t, {
-  inProcess: ['n1'],
+  inProcess: true,
   shards: 4,
   natsConfig: `leafnodes { ${leafListen} }`,
   settings: ({ leafAddress }) => ({
@@ -215,7 +215,8 @@ t.test('a watcher misses no deletion while nodes and the nats-server go', async 
     if (message?.headers?.get('KV-Operation')) state.delete(key);
     else state.set(key, message?.string() ?? '');
   });
-  const subscription = await old.jetstream(domain).subscribe('$KV.failover.>', options);
+  // The client waits for its whole timeout if a killed node had its request.
+  const subscription = await old.jetstream({ ...domain, timeout: 10_000 }).subscribe('$KV.failover.>', options);
   const isCurrent = (value: string): boolean =>
     state.size === keys.length && keys.every((key) => state.get(key) === value);
   await until('the listing', () => isCurrent('first'));

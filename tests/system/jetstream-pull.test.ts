@@ -22,7 +22,7 @@ t.teardown(() => {
   globalThis.setInterval = startInterval;
 });
 
-const [real, ours] = await Promise.all([startJetStream(t), startRingraft(t, ['n1'])]);
+const [real, ours] = await Promise.all([startJetStream(t), startRingraft(t)]);
 const { cluster } = ours;
 const timeout = 60_000;
 const ms = 1_000_000;
@@ -150,10 +150,10 @@ t.test('bare pull requests get the messages and statuses that JetStream sends', 
 });
 
 const orderedConsumers = {
-  'nats 2': (bucket: string, filter: string) =>
-    old.jetstream({ timeout }).consumers.get(`KV_${bucket}`, { filterSubjects: `$KV.${bucket}.${filter}` }),
-  '@nats-io/jetstream 3': async (bucket: string, filter: string) =>
-    (await jetstream(current, { timeout }).consumers.get(`KV_${bucket}`, {
+  'nats 2': (bucket: string, filter: string, options = { timeout }) =>
+    old.jetstream(options).consumers.get(`KV_${bucket}`, { filterSubjects: `$KV.${bucket}.${filter}` }),
+  '@nats-io/jetstream 3': async (bucket: string, filter: string, options = { timeout }) =>
+    (await jetstream(current, options).consumers.get(`KV_${bucket}`, {
       filter_subjects: `$KV.${bucket}.${filter}`,
     })) as unknown as Consumer,
 };
@@ -237,11 +237,13 @@ t.test('ordered consumers miss nothing while nodes and the nats-server go', asyn
         { title: `${client} consumes`, bucket, values: consumed },
         { title: `${client} fetches`, bucket, values: fetched },
       );
-      const messages = await (await open(bucket, 'step.*')).consume({
+      // A client waits for its whole timeout if a killed node had its request.
+      const openReader = () => until('the consumer is open', () => open(bucket, 'step.*', { timeout: 5000 }));
+      const messages = await (await openReader()).consume({
         ...briefly,
         callback: (message) => void consumed.push(message.string()),
       });
-      const fetching = await open(bucket, 'step.*');
+      const fetching = await openReader();
       let isFetching = true;
       // After a failure, this client creates a consumer for every call, and that of a sharded bucket starts over. So a
       // call must have space for all keys, as docs/jetstream-kv.md says.

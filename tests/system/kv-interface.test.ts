@@ -23,7 +23,7 @@ const buckets = [
   { name: 'small', id: 3, maxValueBytes: 100 },
 ];
 t.teardown(() => rmSync(streams, { recursive: true, force: true }));
-const cluster = await readyCluster(t, { shards: 3, natsConfig, settings: { buckets } });
+const cluster = await readyCluster(t, { inProcess: true, shards: 3, natsConfig, settings: { buckets } });
 const old = await connect({ servers: cluster.nats.url });
 const current = await connectNew({ servers: cluster.nats.url });
 t.teardown(async () => {

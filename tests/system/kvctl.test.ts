@@ -14,7 +14,7 @@ import { freePort, startNatsServer } from '../support/nats-server.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { until } from '../support/until.js';
 
-const cluster = await TestCluster.start({ shards: 4 });
+const cluster = await TestCluster.start({ inProcess: true, shards: 4 });
 t.teardown(() => cluster.stop());
 
 t.test('one command handles several keys, or all keys with a prefix', async (t) => {

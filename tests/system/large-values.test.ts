@@ -19,7 +19,7 @@ import { until } from '../support/until.js';
 
 const timeoutMs = 60_000;
 const cluster = await readyCluster(t, {
-  inProcess: ['n3'],
+  inProcess: true,
   ...{ shards: 2, timeoutMs },
   natsConfig: `${payloadSetting}leafnodes { ${leafListen} }`,
   settings: ({ leafAddress }) => ({

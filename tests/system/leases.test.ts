@@ -7,7 +7,7 @@ import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 
-const cluster = await TestCluster.start({ shards: 1 });
+const cluster = await TestCluster.start({ inProcess: true, shards: 1 });
 t.teardown(() => cluster.stop());
 const client = await cluster.client();
 const bus = await connectNats({ servers: [cluster.nats.url], name: 'asker' }, ['client']);

@@ -11,7 +11,7 @@ import { connect } from '../../src/client/sdk/index.js';
 import { kvctlPath, TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 
-const cluster = await TestCluster.start({ inProcess: ['n2', 'n3'], shards: 2 });
+const cluster = await TestCluster.start({ inProcess: true, shards: 2 });
 t.teardown(() => cluster.stop());
 const client = await cluster.client();
 const servers = [cluster.nats.url];

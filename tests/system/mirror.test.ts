@@ -20,7 +20,11 @@ async function contentOf(client: RingraftClient, bucket: string) {
 
 t.test('a mirror follows, survives its node, and is complete when promoted', async (t) => {
   const paris = await readyCluster(t, { inProcess: true, nodes: 1, shards: 2 });
-  const oslo = await readyCluster(t, { shards: 3, settings: { remotes: { paris: { servers: [paris.nats.url] } } } });
+  const oslo = await readyCluster(t, {
+    inProcess: true,
+    shards: 3,
+    settings: { remotes: { paris: { servers: [paris.nats.url] } } },
+  });
   const [source, target] = [await paris.client(), await oslo.client()];
   await source.putMany(
     'default',

@@ -12,7 +12,7 @@ import { startKvctlServer } from '../support/kvctl-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-const cluster = await readyCluster(t, { inProcess: ['n1', 'n2'], shards: 2 });
+const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
 const client = await cluster.client();
 const exporter = await startKvctlServer([...cluster.target, '-t', '60s', 'exporter', '--http', '0']);
 t.teardown(exporter.stop);

@@ -11,7 +11,7 @@ import { type Bucket, type BucketSettings, connect, type Watch } from '../../src
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-const cluster = await readyCluster(t, { inProcess: ['n3'], shards: 3 });
+const cluster = await readyCluster(t, { inProcess: true, shards: 3 });
 const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '60s' });
 t.teardown(() => store.close());
 const kvctl = (...args: string[]) => cluster.output(...args);

@@ -44,7 +44,7 @@ function damageTheMiddle(directory: string): string {
 }
 
 t.test('a node with a bit flipped in the middle of its log is rebuilt while writes go on', async (t) => {
-  const cluster = await readyCluster(t, { shards, settings });
+  const cluster = await readyCluster(t, { inProcess: ['n1', 'n2'], shards, settings });
   const client = await cluster.client();
   const written: Written = new Map();
   await load(client, written, 'before/', 1800);

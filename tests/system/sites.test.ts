@@ -40,7 +40,11 @@ t.test('two sites write the same buckets', async (t) => {
     settings: { remotes: { oslo: { servers: [toOslo.url] } } },
   });
   // A different shard count puts the keys into different shards there.
-  const oslo = await readyCluster(t, { shards: 3, settings: { remotes: { paris: { servers: [toParis.url] } } } });
+  const oslo = await readyCluster(t, {
+    inProcess: true,
+    shards: 3,
+    settings: { remotes: { paris: { servers: [toParis.url] } } },
+  });
   toParis.leadTo(paris.nats.url);
   toOslo.leadTo(oslo.nats.url);
   const [here, there] = [await paris.client(), await oslo.client()];

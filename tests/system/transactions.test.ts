@@ -20,7 +20,7 @@ const buckets = [
   { name: 'default', id: 1 },
   { name: 'bank', id: 2 },
 ];
-const cluster = await readyCluster(t, { inProcess: ['n2', 'n3'], shards: 4, settings: { buckets } });
+const cluster = await readyCluster(t, { inProcess: true, shards: 4, settings: { buckets } });
 
 t.test('kvctl applies all of a transaction if its comparison holds, and otherwise nothing', async (t) => {
   await cluster.output('put', 'stock', '1');

@@ -12,7 +12,7 @@ import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
 
-const cluster = await TestCluster.start({ inProcess: ['n3'], shards: 5 });
+const cluster = await TestCluster.start({ inProcess: true, shards: 5 });
 t.teardown(() => cluster.stop());
 const administrators = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '20s' });
 const applications = await connect({ servers: [cluster.nats.url], timeout: '20s' });

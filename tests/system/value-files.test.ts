@@ -10,7 +10,7 @@ import { mebibyte, settings, valueFileFixture } from '../support/value-file-fixt
 /** Half of the values do not compress, and those take 3.6 MiB. */
 const keys = 80;
 const minFileBytes = 3 * mebibyte;
-const cluster = await readyCluster(t, { inProcess: ['n2', 'n3'], shards: 3, settings });
+const cluster = await readyCluster(t, { inProcess: true, shards: 3, settings });
 const { client, writeAll, wrongKeys, filesOf, bytesOf, isWhole } = await valueFileFixture(cluster, keys);
 
 await t.test('every node keeps large values in files', async (t) => {

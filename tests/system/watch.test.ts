@@ -13,7 +13,7 @@ import { connectNats } from '../../src/protocol/transport/index.js';
 import { kvctlPath, TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 
-const cluster = await TestCluster.start({ shards: 4 });
+const cluster = await TestCluster.start({ inProcess: true, shards: 4 });
 const store = await connect({ servers: cluster.nats.url, timeout: '60s' });
 const spy = await connectNats({ servers: [cluster.nats.url], name: 'spy' }, ['client']);
 t.teardown(async () => {

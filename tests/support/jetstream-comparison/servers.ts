@@ -35,12 +35,9 @@ export async function startJetStream(t: Test): Promise<Server> {
   return connectTo(t, nats.url);
 }
 
-export async function startRingraft(
-  t: Test,
-  inProcess: true | readonly string[] = true,
-): Promise<Server & { readonly cluster: TestCluster }> {
+export async function startRingraft(t: Test): Promise<Server & { readonly cluster: TestCluster }> {
   const cluster = await readyCluster(t, {
-    inProcess,
+    inProcess: true,
     shards: 2,
     natsConfig: `leafnodes { ${leafListen} }`,
     settings: ({ leafAddress }) => ({

@@ -15,7 +15,7 @@ import { connectForChanges, remoteOf } from '../client/connection/index.js';
 import { connectClient } from '../client/direct/index.js';
 import type { ClusterConfig } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
-import { type Bus, CredentialWatch, LeafLink } from '../protocol/transport/index.js';
+import { type Bus, CredentialWatch, LeafLink, LeafPortWatch } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
 import { isDiskFullError, type WaitingEngine } from '../storage/engine/index.js';
 import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
@@ -100,6 +100,8 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   stops.push(() => bus.close());
   const credentials = new CredentialWatch({ clock, logger, bus }, config);
   stops.push(() => credentials.stop());
+  const leafPorts = new LeafPortWatch({ clock, logger, bus }, config);
+  stops.push(() => leafPorts.stop());
   checkMaxPayload(bus);
   const connected = { ...context, bus };
 
@@ -121,7 +123,7 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   if (setting.guard !== undefined) setting.guard.onCachePart = () => host.resizeCaches();
   host.resizeCaches();
   const holders = { engine: opened.engine, stores: [storage.store, storage.objects], host };
-  host.statusSources.push(credentials, {
+  host.statusSources.push(credentials, leafPorts, {
     get status() {
       return { memory: memoryStatus(holders) };
     },

@@ -1,4 +1,5 @@
 # Three nodes of a Ringraft cluster, for an existing NATS service at nats:4222, with its leafnode port at nats:7422.
+# If NATS has logins, that port needs its own: see docs/jetstream-kv.md#the-leaf-connection.
 # docs/deployment.md says what to change.
 apiVersion: v1
 kind: ConfigMap

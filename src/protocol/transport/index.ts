@@ -11,6 +11,7 @@ export {
 } from './jetstream-stream.js';
 export * from './large-responses.js';
 export { LeafLink, type LeafPort } from './leaf-link.js';
+export { LeafPortWatch } from './leaf-port-watch.js';
 export type * from './local-channel.js';
 export { connectNats } from './nats-bus.js';
 export { formatHeaders } from './nats-headers.js';

@@ -5,12 +5,13 @@
  * (`processMsgResults` in its server/client.go).
  *
  * Invariants:
- * 1. A message is sent only to a subject for which the server has announced a subscriber. The server announces only
- *    subjects that this login may publish to, and some of its versions check nothing else.
+ * 1. A message is sent only to a subject that this login may publish to, because some servers do not check that. The
+ *    server announces subscribers only for such subjects.
  * 2. The link is usable only after a test message has arrived under another subject on the current connection.
  */
 import { emptyBytes, parseNatsAddress, pauseUnlessAborted, systemClock } from '../../base/index.js';
 import type { Bus, PublishOptions } from './bus.js';
+import { portAdvice } from './leaf-advice.js';
 import type { NatsConnection } from './nats-connection.js';
 import { NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
@@ -24,8 +25,8 @@ export type LeafPort = {
   /** Whether the link is usable, and a client subscribes to exactly this subject. */
   reaches(subject: string): boolean;
   /**
-   * Requires that it `reaches` the subject, or a wildcard that matches it. Returns false, and sends nothing, if the message
-   * exceeds the server's limit.
+   * Requires that it `reaches` the subject, or a wildcard that matches it, or that the link is usable and a message on the
+   * client connection has arrived there. Returns false, and sends nothing, if the message exceeds the server's limit.
    */
   publish(subject: string, payload: Buffer, options: PublishOptions): boolean;
   /** Resolves when the server has read everything sent so far, or the connection has ended. */
@@ -36,7 +37,7 @@ export type LeafPort = {
 const testSubject = 'ringraft.self-test';
 const testEveryMs = 20;
 /** After this many attempts the test counts as failed, and is repeated more slowly. */
-const quickTests = 150;
+const quickTests = 100;
 const retestMs = 2000;
 
 export class LeafLink implements LeafPort {
@@ -68,7 +69,7 @@ export class LeafLink implements LeafPort {
 
   private get notConnected(): string {
     const servers = this.options.servers.map((server) => parseNatsAddress(server).shown);
-    return `no leaf connection to NATS at ${servers.join(', ')}`;
+    return `no leaf connection to NATS at ${servers.join(', ')} (${portAdvice})`;
   }
 
   private note(problem: string | undefined): void {
@@ -89,7 +90,9 @@ export class LeafLink implements LeafPort {
       const replyTo = `$JS.ACK.test.test.1.1.1.1.0@${testSubject}`;
       if (connection.interest.has(inbox)) connection.publish(inbox, emptyBytes, 0, { replyTo });
       if (tests === quickTests) {
-        const hint = 'it must be in the account of the nodes, and permitted to publish to inboxes';
+        const hint =
+          `it is in the account ${connection.info?.remote_account}, and must be in that of the nodes ` +
+          '(leafnodes.authorization.account), with permissions to publish to inboxes';
         this.note(
           arrivedAs === undefined
             ? `a test message on the leaf connection did not arrive: ${hint}`

@@ -16,13 +16,19 @@ import { leafVerbs, NatsWriter } from './nats-writer.js';
 /** The fields of the server's `INFO` that Ringraft uses. */
 export type ServerInfo = {
   readonly max_payload: number;
+  readonly version?: string;
   readonly headers?: boolean;
   readonly tls_required?: boolean;
   readonly tls_available?: boolean;
+  readonly tls_verify?: boolean;
   /** The text that a login with an nkey must sign. */
   readonly nonce?: string;
   readonly cluster?: string;
   readonly connect_urls?: readonly string[];
+  /** Only a leafnode port sends it. */
+  readonly info_on_connect?: boolean;
+  /** The account that a leaf connection has joined. */
+  readonly remote_account?: string;
   readonly jetstream?: boolean;
   readonly domain?: string;
   /** The server is in lame duck mode: it is about to shut down. */
@@ -282,7 +288,9 @@ export class NatsConnection implements ServerEvents {
     if (verb === undefined || subject === undefined) {
       this.lastError = text;
       // The text of a violation may quote a subject, which must not pass for a refusal of the login.
-      if (isLoginRefusal(text) && !/^Permissions Violation/i.test(text)) this.destroy(new Error(text));
+      const isRefused = isLoginRefusal(text) && !/^Permissions Violation/i.test(text);
+      // Older servers keep a leaf connection open for seconds after they have rejected its version.
+      if (isRefused || (this.isLeaf && this.events === undefined)) this.destroy(new Error(text));
       else this.events?.onError(text);
       return;
     }

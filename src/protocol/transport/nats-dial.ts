@@ -7,6 +7,7 @@ import { messageOf, RingraftError, resultUnlessAborted, systemClock } from '../.
 import { expiryWords } from '../wire/index.js';
 import type { Lane } from './bus.js';
 import { CredentialCheck } from './credential-check.js';
+import { leafAdvice } from './leaf-advice.js';
 import { isLoginRefusal, NatsConnection, NotNatsError, type ServerInfo } from './nats-connection.js';
 import type { NatsOptions } from './nats-options.js';
 import { type Secret, seedLine, textOfSecret } from './secret-values.js';
@@ -26,6 +27,8 @@ export type Refusal = {
   readonly isMute?: true;
   /** The server may expect the other order of greeting and TLS handshake. */
   readonly isOutOfOrder?: true;
+  /** True if a server has turned the attempt down, and false if the peer was silent. Absent without a TCP connection. */
+  readonly isRejection?: boolean;
 };
 
 export type Attempt = NatsConnection | Refusal;
@@ -81,11 +84,16 @@ function seedIn(text: Secret, path: string | undefined): Buffer {
 const secretOf = (value: Secret | undefined, path: string | undefined): Buffer | undefined =>
   value === undefined ? (path === undefined ? undefined : readSecret(path)) : Buffer.from(value);
 
+const credentialNames = ['user', 'token', 'credentials', 'credentialsFile', 'nkeySeed', 'nkeySeedFile'] as const;
+
+/** Whether these options, or this server address, have a login. */
+export const hasCredentials = (given: { readonly [Name in (typeof credentialNames)[number]]?: unknown }): boolean =>
+  credentialNames.some((name) => given[name] !== undefined && given[name] !== null);
+
 /** Credentials in the options take precedence over those in the server address. */
 async function loginOf(options: NatsOptions, server: PooledServer): Promise<Login> {
   const { credentials, credentialsFile, nkeySeed, nkeySeedFile } = options;
-  const given = [options.user, options.token, credentials, credentialsFile, nkeySeed, nkeySeedFile];
-  const { user, password, token } = given.some((each) => each !== undefined && each !== null) ? options : server;
+  const { user, password, token } = hasCredentials(options) ? options : server;
   const plain = { ...(token && { auth_token: token }), ...(user && { user, pass: password ?? undefined }) };
   const file = secretOf(credentials, credentialsFile);
   const seedText = secretOf(nkeySeed, nkeySeedFile);
@@ -142,9 +150,13 @@ const connectFields = (name: string, { headers = false }: ServerInfo, isEncrypte
   ...{ headers, no_responders: headers },
 });
 
-/** The server takes a `CONNECT` with `lang` for that of a client, and a leaf node's name must have no spaces. */
-const leafFields = (name: string, isEncrypted: boolean) => ({
+/**
+ * The server takes a `CONNECT` with `lang` for that of a client, and a leaf node's name must have no spaces. The server
+ * uses `version` only for `leafnodes.min_version`. A node has no nats-server version, so it states the server's own.
+ */
+const leafFields = (name: string, { version }: ServerInfo, isEncrypted: boolean) => ({
   name: name.replaceAll(' ', '-'),
+  version,
   tls_required: isEncrypted,
   headers: true,
   verbose: false,
@@ -178,6 +190,7 @@ async function handshake(
   }
   const info = await connection.greeting();
   if (info === undefined) return refusalOf(connection);
+  if (connection.isLeaf && !info.info_on_connect) return unreachable('PLACES is not a leafnode port');
   if (!isTlsFirst) {
     if (info.tls_required === true || info.tls_available === true) {
       const refusal = await encrypt(connection, server, options);
@@ -191,7 +204,7 @@ async function handshake(
     return { code: 'DENIED', what: `cannot log in to NATS at PLACES: ${messageOf(cause)}`, cause };
   }
   const fields = connection.isLeaf
-    ? leafFields(options.name, connection.isEncrypted)
+    ? leafFields(options.name, info, connection.isEncrypted)
     : connectFields(`${options.name} (${lane})`, info, connection.isEncrypted);
   return (await connection.logIn({ ...fields, ...credentials })) ? undefined : refusalOf(connection);
 }
@@ -238,6 +251,14 @@ async function addressesOf(host: string, settings: DialSettings): Promise<readon
 
 /** Throws CONFIG if a file with a secret cannot be read. Any other failure is returned as a `Refusal`. */
 export async function dialNats(server: PooledServer, options: NatsOptions, settings: DialSettings): Promise<Attempt> {
+  const attempt = await dialInEitherOrder(server, options, settings);
+  if (isConnection(attempt) || !settings.isLeaf || attempt.code !== 'DENIED') return attempt;
+  if (!hasCredentials(options) || !hasCredentials(server)) return attempt;
+  // `leafnodes.authorization` takes no token, and before 2.10.8 no nkey, so the port may need the login in its address.
+  return dialInEitherOrder(server, { name: options.name, servers: options.servers, tls: options.tls }, settings);
+}
+
+async function dialInEitherOrder(server: PooledServer, options: NatsOptions, settings: DialSettings): Promise<Attempt> {
   const isTlsFirst = options.tls?.handshakeFirst === true;
   const attempt = await dialAddresses(server, options, settings, isTlsFirst);
   if (isConnection(attempt) || !attempt.isOutOfOrder || !settings.isLeaf) return attempt;
@@ -245,6 +266,14 @@ export async function dialNats(server: PooledServer, options: NatsOptions, setti
   // A leafnode port has its own `handshake_first`, which may differ from that of the client port.
   const other = await dialAddresses(server, options, settings, !isTlsFirst);
   return !isConnection(other) && other.isOutOfOrder ? attempt : other;
+}
+
+/** Completes the refusal of a peer that has accepted the TCP connection. */
+function withDetails(refusal: Refusal, connection: NatsConnection, wantsTls: boolean): Refusal {
+  const { info, isEncrypted, isLeaf } = connection;
+  const isRejection = (info !== undefined || isEncrypted) && !(refusal.cause instanceof DialTimeout);
+  const what = isLeaf ? `${refusal.what.trimEnd()} (${leafAdvice(connection, wantsTls)})` : refusal.what;
+  return { ...refusal, what, isRejection };
 }
 
 /** Tries each address of the server's name until one accepts. */
@@ -256,6 +285,7 @@ async function dialAddresses(
 ): Promise<Attempt> {
   const { lane, signal } = settings;
   const login = await loginOf(options, server);
+  const wantsTls = options.tls !== undefined || server.wantsTls;
   // A refusal by a server says more than the silence at the name's other addresses.
   let answered: Refusal | undefined;
   let unanswered = unreachable(nobodyAnswers);
@@ -269,7 +299,7 @@ async function dialAddresses(
       });
       if (refusal === undefined) return connection;
       connection.destroy();
-      if (connection.hasConnected) answered = refusal;
+      if (connection.hasConnected) answered = withDetails(refusal, connection, wantsTls);
       else unanswered = refusal;
     }
   } catch (cause) {

@@ -99,6 +99,10 @@ export class NatsLane {
     return this.usesTls ? this.pool.all : [];
   }
 
+  private get isLeaf(): boolean {
+    return this.events.interestChanged !== undefined;
+  }
+
   private get attemptMs(): number {
     return Math.min(this.options.connectTimeoutMs ?? defaultConnectTimeoutMs, maxAttemptMs);
   }
@@ -121,12 +125,7 @@ export class NatsLane {
 
   private async dial(server: PooledServer): Promise<Attempt> {
     const { signal } = this.closing;
-    const settings = {
-      lane: this.name,
-      timeoutMs: this.attemptMs,
-      signal,
-      isLeaf: this.events.interestChanged !== undefined,
-    };
+    const settings = { lane: this.name, timeoutMs: this.attemptMs, signal, isLeaf: this.isLeaf };
     const attempt = await dialNats(server, this.options, settings);
     if (!isConnection(attempt)) return attempt;
     const isLeaving = attempt.info?.ldm === true;
@@ -247,11 +246,14 @@ export class NatsLane {
       });
       if (refusals === undefined || this.isClosed) break;
       const error = isRingraftError(refusals) ? refusals : joined(refusals);
-      const isRefused = /refused|cannot|expired/.test(error.message);
+      const all = isRingraftError(refusals) ? [] : [...refusals.values()];
+      // A leaf lane has no `open` that would report a port with the wrong settings.
+      const isWrongPort = this.isLeaf && all.some((one) => one.isRejection !== undefined);
+      const isRefused =
+        /refused|cannot|expired/.test(error.message) || (this.isLeaf && all.some((one) => one.isRejection));
       // The server may have been restarted with `handshake_first`.
-      const isOutOfOrder =
-        this.usesTls && !isRingraftError(refusals) && [...refusals.values()].some((one) => one.isOutOfOrder);
-      if ((isRefused || isOutOfOrder) && error.message !== told && this.connection === undefined) {
+      const isOutOfOrder = this.usesTls && all.some((one) => one.isOutOfOrder);
+      if ((isRefused || isOutOfOrder || isWrongPort) && error.message !== told && this.connection === undefined) {
         told = error.message;
         this.report(error.code, error.message);
       }

@@ -140,6 +140,8 @@ export type NodeStatus = {
   readonly mirrors?: readonly FollowedMirror[];
   /** Absent if the node uses no certificate or login that expires, and from older nodes. */
   readonly credentials?: Credentials;
+  /** The node's `jetstreamLeafServers` that need no login. Absent if there are none, and from older nodes. */
+  readonly openLeafPorts?: readonly string[];
   /**
    * null: no backup is recorded. Absent: the node has no replica of the system shard, or the feature level is below 15.
    */

@@ -64,6 +64,8 @@ export type NodeFinding =
   | LeaderlessFinding
   | DiskFinding
   | LinkFinding
+  /** A leafnode port admits connections without a login to the account of the nodes. */
+  | Found<'leafPortOpen', 'warning', OfUsers & { url: string }>
   /** The node's wall clock is `errorMs` ahead of the cluster's time, or behind if that is negative. */
   | Found<'clockWrong', 'warning', OfNode & { errorMs: number }>
   /** The node started from an older copy of its disk. `rebuilding` counts its replicas that do not vote again yet. */

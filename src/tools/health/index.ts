@@ -29,6 +29,7 @@ export { type IndexProgress, indexProgress } from './indexes.js';
 export { judgeBackup, lastBackupOf } from './last-backup.js';
 export { judgeCopies, type ReplicaBacklog, waitingCopiesOf } from './leaderless-replicas.js';
 export { mapWithConfirmedLeaders, mapWithLeaders, reportedLeaders } from './leaders.js';
+export { judgeLeafPorts } from './leaf-ports.js';
 export { heardOf } from './links.js';
 export { judgeClock, judgeNodes, judgeRollback, rebuildingOf } from './nodes.js';
 export { judgeMajorities, judgeRecovery } from './recovery.js';

@@ -5,6 +5,7 @@ import { judgeCredentials } from './credentials.js';
 import { judgeFreeSpace, judgeSpeed } from './disks.js';
 import type { NodeFinding } from './finding.js';
 import { judgeCopies, waitingCopiesOf } from './leaderless-replicas.js';
+import { judgeLeafPorts } from './leaf-ports.js';
 import { judgeLinks } from './links.js';
 import type { SurveyedNode } from './survey.js';
 
@@ -33,6 +34,7 @@ export const judgeNodes = (nodes: readonly SurveyedNode[], view: ClusterView | u
   ...nodes.flatMap(({ id, status }) => judgeSpeed(id, status?.diskSpeed)),
   ...nodes.flatMap(({ id, status }) => judgeCopies(id, status && waitingCopiesOf(status))),
   ...nodes.flatMap(({ id, status }) => judgeClock(id, status?.counters.clockErrorMs)),
+  ...judgeLeafPorts(nodes.map(({ id, status }) => ({ id, openLeafPorts: status?.openLeafPorts }))),
   ...judgeCredentials(nodes.map(({ id, status }) => ({ id, credentials: status?.credentials }))),
   ...nodes.flatMap(({ id, status }) =>
     status ? judgeRollback(id, rebuildingOf(status), status.counters.rollbacksFound) : [],

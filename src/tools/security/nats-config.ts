@@ -54,6 +54,7 @@ const leafText = (config: ServerConfig): string =>
     ? ''
     : `
 # Nodes deliver keys, watch and history to JetStream clients here. Give any user that you add allowed_connection_types.
+# Keep all users in a named account: before 2.12, nats-server admits a leaf node without a login to the global account.
 leafnodes {
   listen: ${quoted(config.leafListen)}
   ${tlsText(config).replaceAll('\n', '\n  ')}

@@ -7,7 +7,7 @@
  * 3. If messages may have been lost, the consumer ends, and makes the client create a new one.
  */
 import { type Clock, emptyBytes, isRingraftError, type Logger, pause } from '../../../base/index.js';
-import type { BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
+import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
 import { isPassing } from '../../watch/index.js';
 import { statusLineOf } from '../answers.js';
 import { unsendableWords } from '../messages.js';
@@ -18,6 +18,7 @@ import type { ConsumerSettings } from './settings.js';
 import type { Source } from './source.js';
 
 export type ConsumerParts = {
+  readonly bus: Pick<Bus, 'publish'>;
   readonly leaf: LeafPort;
   readonly interest: Interest;
   readonly clock: Clock;
@@ -46,6 +47,11 @@ const markers: Readonly<Record<Entry['op'], BusHeaders>> = {
 export const statusMessage = (code: number, description: string, headers: BusHeaders = {}): Message => ({
   payload: emptyBytes,
   options: { status: { code, description }, headers },
+});
+
+export const flowControlRequest = (replyTo: string): Message => ({
+  payload: emptyBytes,
+  options: { replyTo, status: { code: 100, description: 'FlowControl Request' } },
 });
 
 export const consumerDeleted = statusMessage(409, 'Consumer Deleted');

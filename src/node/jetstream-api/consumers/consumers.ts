@@ -9,13 +9,13 @@ import { randomBytes } from 'node:crypto';
 import { type Clock, isRingraftError, type Logger, pause, RingraftError } from '../../../base/index.js';
 import { Inbox, type RingraftClient } from '../../../client/direct/index.js';
 import type { Bus, BusSubscription, LeafPort, MessageStatus } from '../../../protocol/transport/index.js';
-import { bucketNamePattern, consumerSubject, type MapBucket } from '../../../protocol/wire/index.js';
+import { bucketNamePattern, consumerSubject, leafAuthorization, type MapBucket } from '../../../protocol/wire/index.js';
 import { isOrdered } from '../../watch/index.js';
 import { badRequest, noConsumer, noStream, type Refusal, unserved } from '../errors.js';
 import { bucketOf, leaderlessRefusal, onBucket } from '../streams.js';
 import { Budget } from './budget.js';
 import type { Consumer, ConsumerParts } from './consumer.js';
-import { Interest } from './interest.js';
+import { Interest, reachesInbox } from './interest.js';
 import { OrderedSource } from './ordered-source.js';
 import { PullConsumer } from './pull.js';
 import { badPull, maxPullRequestBytes } from './pull-request.js';
@@ -28,6 +28,7 @@ import {
   settingsOf,
 } from './settings.js';
 import { EntrySource, type Source, type SourceParts } from './source.js';
+import { mayProbe } from './subscriber-probe.js';
 
 export type ConsumersParts = {
   readonly bus: Bus;
@@ -55,6 +56,7 @@ const relayTimeoutMs = 1000;
 /** The subscription of a new consumer may not have reached this node's server yet. */
 const relayPausesMs = [20, 100];
 const pollMs = 20;
+const warnEveryMs = 60_000;
 const noResponders = { code: 503, description: 'No Responders' };
 
 export class Consumers {
@@ -67,6 +69,7 @@ export class Consumers {
   private readonly budgets: Pick<SourceParts, 'listingBudget' | 'pageBudget'>;
   private readonly inbox: Inbox;
   private opening = 0;
+  private warnedMs = -Infinity;
 
   constructor(private readonly parts: ConsumersParts) {
     this.budgets = {
@@ -96,7 +99,7 @@ export class Consumers {
    * Rejects with a RingraftError if the store refuses the listing.
    */
   async create(rest: string, config: unknown, flowRoot: string, replyTo: string): Promise<object | Refusal> {
-    const { client, clock, mayAnswer } = this.parts;
+    const { client, mayAnswer } = this.parts;
     const [stream = '', name, ...filter] = rest.split('.');
     const bucketName = bucketOf(stream);
     if (bucketName === undefined || !bucketNamePattern.test(bucketName)) return noStream;
@@ -110,15 +113,28 @@ export class Consumers {
       return badRequest('deliver_subject is a subject of the cluster itself');
     const bucket = await client.bucketNamed(bucketName);
     if (bucket.merging !== undefined) return leaderlessRefusal('CONSUMER.CREATE', bucket);
-    for (let waitedMs = 0; leaf.problem !== undefined && waitedMs < leafWaitMs; waitedMs += pollMs)
-      await pause(clock, pollMs);
-    // Clients retry this error, and no refusal of the request itself.
-    if (leaf.problem !== undefined) throw new RingraftError('UNREACHABLE', `this node cannot deliver: ${leaf.problem}`);
+    await this.untilDeliverable(leaf, () => isHidden(leaf, settings, replyTo));
     if (this.held.size + this.opening >= maxConsumers && !this.endOldest('isIdle')) {
       throw new RingraftError('BUSY', `this node has ${maxConsumers} consumers`);
     }
     const source = await onBucket(client, bucketName, (current) => this.open(current, settings));
     return this.add(link, flowRoot, bucketName, settings, source);
+  }
+
+  /** Throws UNREACHABLE after a short wait. Clients retry this error, and no refusal of the request itself. */
+  private async untilDeliverable(leaf: LeafPort, isClientHidden: () => boolean): Promise<void> {
+    const { clock, logger } = this.parts;
+    for (let waitedMs = 0; ; waitedMs += pollMs) {
+      if (leaf.problem === undefined && !isClientHidden()) return;
+      if (waitedMs >= leafWaitMs) break;
+      await pause(clock, pollMs);
+    }
+    // Some clients retry for minutes before they show the error. The link logs its own problems.
+    if (leaf.problem === undefined && clock.nowMs() - this.warnedMs >= warnEveryMs) {
+      this.warnedMs = clock.nowMs();
+      logger.warn({ problem: hiddenClient }, 'a JetStream consumer was refused');
+    }
+    throw new RingraftError('UNREACHABLE', `this node cannot deliver: ${leaf.problem ?? hiddenClient}`);
   }
 
   private async open(bucket: MapBucket, settings: ConsumerSettings): Promise<Source> {
@@ -265,9 +281,27 @@ export class Consumers {
   }
 }
 
+const hiddenClient =
+  "NATS does not announce the client's inbox on the leaf connection. Turn off leafnodes.isolate_leafnode_interest, " +
+  "or check that the nodes' user may publish to the inbox";
+
+/**
+ * Whether the consumer would wait in vain for a subscriber, judged by the inbox of its creator. A push consumer with flow
+ * control finds its subscriber itself. One that delivers outside the creator's inbox prefix may be meant for another client.
+ */
+function isHidden(leaf: LeafPort, settings: PushSettings | PullSettings, replyTo: string): boolean {
+  if (settings.type === 'push') {
+    const { deliverSubject } = settings;
+    const isForCreator = deliverSubject.split('.', 1)[0] === replyTo.split('.', 1)[0];
+    if (mayProbe(settings) || !isForCreator || leaf.reaches(deliverSubject)) return false;
+  }
+  return !reachesInbox(leaf, replyTo);
+}
+
 function withoutLeaf(bucket: string): Refusal {
   const how =
-    'add `leafnodes { port: 7422 }` to the configuration of nats-server, and its address to jetstreamLeafServers';
+    `add \`leafnodes { port: 7422, ${leafAuthorization} }\` to the configuration of nats-server, ` +
+    'and nats://USER:PASSWORD@HOST:7422 to jetstreamLeafServers (docs/jetstream-kv.md#the-leaf-connection)';
   const instead = `kv.scan.${bucket} for keys, kv.watch.${bucket} for changes, kv.history.${bucket} for versions`;
   return unserved('CONSUMER.CREATE', `keys, history and watch need a leaf connection: ${how}. Or ask ${instead}`);
 }

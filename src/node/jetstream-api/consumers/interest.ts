@@ -1,6 +1,23 @@
 /** Tells consumers when the subjects that they deliver to get or lose their subscribers on the leaf connection. */
 import type { LeafPort } from '../../../protocol/transport/index.js';
 
+/** Bounds the work for a reply subject, which the client chooses. */
+const maxPrefixTokens = 32;
+
+/** Whether the server announces a subscription for this reply subject: the subject itself, or one that ends in wildcards. */
+export function reachesInbox(leaf: LeafPort, replyTo: string): boolean {
+  if (leaf.reaches(replyTo)) return true;
+  const tokens = replyTo.split('.');
+  let prefix = '';
+  return tokens
+    .slice(0, -1)
+    .slice(0, maxPrefixTokens)
+    .some((token, at) => {
+      prefix += at === 0 ? token : `.${token}`;
+      return leaf.reaches(`${prefix}.>`) || leaf.reaches(prefix + '.*'.repeat(tokens.length - at - 1));
+    });
+}
+
 export class Interest {
   private readonly all = new Set<() => void>();
   private readonly bySubject = new Map<string, Set<() => void>>();

@@ -7,14 +7,13 @@
  * 2. A request that does not wait ends early only if a read that began after its arrival found nothing more, or failed.
  */
 import { isRingraftError, type Timer } from '../../../base/index.js';
-import { type Bus, formatHeaders, type MessageStatus } from '../../../protocol/transport/index.js';
+import { formatHeaders, type MessageStatus } from '../../../protocol/transport/index.js';
 import { Consumer, type ConsumerParts, consumerDeleted, graceMs, type Message, statusMessage } from './consumer.js';
 import { type PullRequest, pullRequestOf } from './pull-request.js';
 import type { PullSettings } from './settings.js';
 import type { Source } from './source.js';
 
 export type PullParts = ConsumerParts & {
-  readonly bus: Pick<Bus, 'publish'>;
   /** How many more requests may wait at all consumers of the node. */
   readonly waitingSlots: { free: number };
 };

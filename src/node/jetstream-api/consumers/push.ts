@@ -3,18 +3,20 @@
  *
  * Invariant: at most two windows of messages are unconfirmed by a client with flow control.
  */
-import { emptyBytes, type Timer } from '../../../base/index.js';
+import type { Timer } from '../../../base/index.js';
 import {
   Consumer,
   type ConsumerParts,
   consumerDeleted,
   type Ending,
+  flowControlRequest,
   graceMs,
   type Message,
   statusMessage,
 } from './consumer.js';
 import type { PushSettings } from './settings.js';
 import type { Source } from './source.js';
+import { mayProbe, SubscriberProbe } from './subscriber-probe.js';
 
 /** A larger message is not kept for `askForRestart`. */
 const maxKeptBytes = 4096;
@@ -30,6 +32,8 @@ export class PushConsumer extends Consumer {
   /** When the consumer began to wait for that answer. Undefined while it does not wait. */
   private stalledMs: number | undefined;
   private hasSubscriber = false;
+  /** Runs until the server announces a subscriber. */
+  private probe: SubscriberProbe | undefined;
   private timer: Timer | undefined;
   private stopListening = (): void => {};
 
@@ -47,6 +51,7 @@ export class PushConsumer extends Consumer {
   }
 
   get isIdle(): boolean {
+    if (this.probe?.isOverdue) return true;
     return !this.hasSubscriber && (this.sequence > 0 || this.parts.clock.nowMs() - this.lastSentMs >= graceMs);
   }
 
@@ -60,13 +65,28 @@ export class PushConsumer extends Consumer {
 
   start(): void {
     this.stopListening = this.parts.interest.listen([this.push.deliverSubject], () => this.onInterest());
+    if (mayProbe(this.push)) {
+      this.probe = new SubscriberProbe(this.parts, this.push.deliverSubject, this.replyRoot, {
+        onFound: () => this.onInterest(),
+        onGone: () => this.end('lost'),
+      });
+    }
     this.expireLater();
     this.onInterest();
     void this.run();
   }
 
+  private get replyRoot(): string {
+    return `${this.flowRoot}${this.stream}.${this.push.name}.`;
+  }
+
+  private get isReachable(): boolean {
+    return this.parts.leaf.reaches(this.push.deliverSubject) || this.probe?.reaches === true;
+  }
+
   private onInterest(): void {
-    const hasSubscriber = this.parts.leaf.reaches(this.push.deliverSubject);
+    if (this.parts.leaf.reaches(this.push.deliverSubject)) this.probe?.stop();
+    const hasSubscriber = this.isReachable;
     if (this.hasEnded || hasSubscriber === this.hasSubscriber) return;
     this.hasSubscriber = hasSubscriber;
     if (!hasSubscriber) this.expireLater();
@@ -81,6 +101,7 @@ export class PushConsumer extends Consumer {
 
   /** The client has answered the flow control request with this subject, which is given without its root. */
   onConfirmed(subject: string): void {
+    this.probe?.onAnswer(this.flowRoot + subject);
     if (this.flowRoot + subject !== this.unconfirmed) return;
     this.unconfirmed = undefined;
     this.wake();
@@ -110,16 +131,14 @@ export class PushConsumer extends Consumer {
   }
 
   private askForConfirmation(): void {
-    const { unconfirmed: replyTo } = this;
-    if (replyTo === undefined) return;
-    this.send({ payload: emptyBytes, options: { replyTo, status: { code: 100, description: 'FlowControl Request' } } });
+    if (this.unconfirmed !== undefined) this.send(flowControlRequest(this.unconfirmed));
   }
 
   private send({ payload, options }: Message): void {
     const { leaf, clock } = this.parts;
     const { deliverSubject } = this.push;
     this.lastSentMs = clock.nowMs();
-    if (leaf.reaches(deliverSubject)) leaf.publish(deliverSubject, payload, options);
+    if (this.isReachable) leaf.publish(deliverSubject, payload, options);
   }
 
   private async run(): Promise<void> {
@@ -140,7 +159,7 @@ export class PushConsumer extends Consumer {
     }
     if (this.hasEnded) return;
     if (this.push.hasFlowControl) {
-      this.unconfirmed = `${this.flowRoot}${this.stream}.${this.push.name}.${this.sequence}`;
+      this.unconfirmed = this.replyRoot + this.sequence;
       this.askForConfirmation();
     }
     await this.flushWindow();
@@ -172,6 +191,7 @@ export class PushConsumer extends Consumer {
     if (ending === 'lost') this.askForRestart();
     if (ending === 'bucketRemoved') this.send(consumerDeleted);
     this.timer?.cancel();
+    this.probe?.stop();
     this.stopListening();
   }
 }

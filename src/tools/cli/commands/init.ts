@@ -7,6 +7,7 @@ import { dirname, join, resolve } from 'node:path';
 import { messageOf, payloadSetting, pingSettings, RingraftError } from '../../../base/index.js';
 import { counted, shellWord } from '../../../base/text/index.js';
 import { loadConfig } from '../../../protocol/config/index.js';
+import { leafAuthorization } from '../../../protocol/wire/index.js';
 import { prepareStateDirectory } from '../../local-cluster/index.js';
 import {
   applicationUser,
@@ -32,6 +33,13 @@ import { noteTransactionLimits } from '../parts/transaction-limits.js';
 
 const changes = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
 
+const leafText = (port: number): string => `leafnodes {
+  port: ${port}
+  # If you add logins to this server, set the nodes' login here too. Before nats-server 2.12, this port stays open otherwise.
+  # ${leafAuthorization}
+}
+`;
+
 /** Returns the path if it wrote the file. The cluster does not need the file, so a failure is only a warning. */
 function writeServerConfig(
   { configPath, io }: Context,
@@ -43,7 +51,7 @@ function writeServerConfig(
     io.err.write(`kept ${path} as it is\n`);
     return undefined;
   }
-  const leaf = leafPort === undefined ? '' : `leafnodes { port: ${leafPort} }\n`;
+  const leaf = leafPort === undefined ? '' : leafText(leafPort);
   const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n${leaf}\n${payloadSetting}\n${pingSettings}`;
   try {
     writeFileSync(path, text, { flag: 'wx' });

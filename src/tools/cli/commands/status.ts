@@ -17,6 +17,7 @@ import {
   judgeCopies,
   judgeCredentials,
   judgeFreeSpace,
+  judgeLeafPorts,
   judgeMajorities,
   judgeRecovery,
   judgeRollback,
@@ -72,6 +73,8 @@ type NodeRow = {
   readonly rollbacksFound?: number;
   /** The shards that the node leads and whose replicas have diverged. */
   readonly differing: readonly Differing[];
+  /** The node's leafnode ports that need no login. Absent if there are none. */
+  readonly openLeafPorts?: readonly string[];
   /** The mirrors that this node replicates from their sources. Absent if there are none. */
   readonly mirrors?: NodeStatus['mirrors'];
   /** Every certificate and login that the node depends on, whether or not it expires soon. */
@@ -129,6 +132,7 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null): NodeRow {
     ...(status.counters.rollbacksFound ? { rollbacksFound: status.counters.rollbacksFound } : {}),
     differing: leading.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
     ...(status.mirrors && { mirrors: status.mirrors }),
+    ...(status.openLeafPorts && { openLeafPorts: status.openLeafPorts }),
     ...(status.credentials && { credentials: status.credentials }),
     ...(status.lastBackup === undefined ? {} : { lastBackup: status.lastBackup }),
   };
@@ -314,7 +318,7 @@ function drawn({ found, conditions }: Seen, { withShards, withMemory }: Wanted, 
     recoveryLines(found, colors),
     differingLines(nodes, colors),
     mirrorLines(nodes, colors),
-    warningLines([...findings, ...expiryWarnings].map(findingText), colors),
+    warningLines([...judgeLeafPorts(nodes), ...findings, ...expiryWarnings].map(findingText), colors),
     warningLines(damageLines(nodes), colors),
   ].join('');
 }

@@ -1,7 +1,7 @@
 /** The messages for health findings about a cluster and its nodes. */
 import { assertNever, systemShardId } from '../../../base/index.js';
 import { counted, formatAge, formatBytes, listed, shortList } from '../../../base/text/index.js';
-import { expiryWords, type LastBackup, slowDiskWords } from '../../../protocol/wire/index.js';
+import { expiryWords, type LastBackup, openLeafPortWarning, slowDiskWords } from '../../../protocol/wire/index.js';
 import type { BackupFinding, ClusterFinding, LastContact, NodeFinding } from '../../health/index.js';
 import type { Colors } from '../../terminal/index.js';
 
@@ -101,6 +101,8 @@ export function findingText(finding: Finding): string {
     }
     case 'credentialUnreadable':
       return `cannot read the expiry date in ${finding.source}: ${finding.reason} (used by ${shortList(finding.users)})`;
+    case 'leafPortOpen':
+      return `${shortList(finding.users)}: ${openLeafPortWarning(finding.url)}`;
     case 'lastBackup':
       return backupText(finding.backup);
     case 'olderDisk':

@@ -22,6 +22,7 @@ function start(changes: number, maxBytes: number) {
     bus: {
       newInbox: () => 'inbox',
       onError: () => () => {},
+      publish: () => {},
       subscribe: (_: string, subject: string) => {
         const name = subject.split('.').at(-1) as string;
         live.add(name);

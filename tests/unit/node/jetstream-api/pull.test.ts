@@ -87,7 +87,7 @@ test('a consumer whose client has stopped gives its page to one that needs the s
 });
 
 test('512 requests wait at a consumer by default, and 16,384 at a node', async (t) => {
-  const { clock, create, pull } = start({ reaches: () => false });
+  const { clock, create, pull } = start({ reaches: (subject) => subject === '_INBOX.a.1' });
   const acceptedBy = async (name: string): Promise<number> => {
     for (let count = 0; ; count++) {
       const refusal = await pull(name, 1, `_INBOX.${name}${count}.a`);

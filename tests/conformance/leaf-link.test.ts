@@ -1,0 +1,167 @@
+/**
+ * Goal: under each `leafnodes` setting the leaf link works or names the setting, and an open port is detected.
+ * Method: a real server for each configuration. `NATS_SERVER` selects its version; settings that it lacks are left out.
+ */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test from '#ava';
+import { systemClock } from '../../src/base/index.js';
+import { connectNats, LeafLink, LeafPortWatch } from '../../src/protocol/transport/index.js';
+import { probeAgainMs } from '../../src/protocol/transport/leaf-port-watch.js';
+import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
+import { leafListen, startNatsServer } from '../support/nats-server.js';
+import { hasNatsVersion, natsVersion } from '../support/nats-version.js';
+import { silentLogger } from '../support/silent-logger.js';
+import { until } from '../support/until.js';
+
+const directory = mkdtempSync(join(tmpdir(), 'ringraft-leaf-'));
+test.after.always(() => rmSync(directory, { recursive: true }));
+
+function file(name: string, text: string): string {
+  writeFileSync(join(directory, name), text);
+  return join(directory, name);
+}
+
+const authority = await createAuthority('test', Date.now());
+const { certificatePem, keyPem } = await certifyServer(authority, ['127.0.0.1'], Date.now());
+const caFile = file('ca.pem', authority.certificatePem);
+const mutual = { caFile, certFile: file('own.pem', certificatePem), keyFile: file('own.key', keyPem) };
+const tlsWith = (more = ''): string =>
+  `tls { cert_file: "${mutual.certFile}", key_file: "${mutual.keyFile}", ca_file: "${caFile}", timeout: 60\n${more} }`;
+
+const node = { user: 'node', password: "the nodes' password" };
+const users = `authorization { users: [${JSON.stringify(node)}], timeout: 60 }`;
+const accounts = `accounts { STORE { users: [${JSON.stringify(node)}] } }`;
+const token = { logins: 'authorization { token: secret }', login: { token: 'secret' } };
+const ownLogin = 'authorization { user: leaf, password: other }';
+const [, ofManual = ''] =
+  /```\nleafnodes \{\s+port: 7422(.*?)\}\n```/s.exec(readFileSync('docs/jetstream-kv.md', 'utf8')) ?? [];
+
+type Setup = {
+  /** The first version of nats-server with these settings. */
+  readonly since?: string;
+  readonly leafnodes?: string;
+  readonly logins?: string;
+  readonly login?: object;
+  readonly tls?: Partial<typeof mutual>;
+  readonly urlLogin?: string;
+  readonly isClientPort?: true;
+};
+type Ending = { teardown(work: () => unknown): void };
+
+async function start(t: Ending, { leafnodes = '', logins = users, login = node, urlLogin = '', ...setup }: Setup) {
+  const configWith = (settings: string): string => `${logins}\nleafnodes { ${leafListen}\n${settings} }`;
+  const server = await startNatsServer(configWith(leafnodes));
+  t.teardown(() => server.stop());
+  const options = { name: 'test', connectTimeoutMs: 60_000, servers: [server.url], ...login };
+  const bus = await connectNats(options, ['client']);
+  t.teardown(() => bus.close());
+  const address = server.leafAddress;
+  const servers = [setup.isClientPort ? server.url : `nats://${urlLogin}${address}`];
+  return { server, configWith, bus, servers, shown: `nats://${address}`, nats: { ...options, tls: setup.tls } };
+}
+
+/** A setup without a pattern must work. */
+const links: readonly (readonly [string, Setup, RegExp?])[] = [
+  ['the block of the manual', { leafnodes: ofManual }],
+  [
+    "min_version at the server's own, and advertise",
+    { leafnodes: `min_version: "${natsVersion}", advertise: "127.0.0.1:1"` },
+  ],
+  ['compression and no_advertise', { since: '2.10.0', leafnodes: 'compression: s2_best, no_advertise: true' }],
+  ['isolation', { since: '2.12.2', leafnodes: 'isolate: true, write_deadline: "9s", write_timeout: close' }],
+  ['a login in the URL beside a token', { ...token, leafnodes: ownLogin, urlLogin: 'leaf:other@' }],
+  ["a wrong login in the URL beside the node's", { urlLogin: 'leaf:wrong@' }],
+  ['a higher min_version', { leafnodes: 'min_version: "9.0.0"' }, /leafnodes\.min_version/],
+  ['another login', { leafnodes: ownLogin }, /refused the log-in.*leafnodes\.authorization/],
+  ['another account', { logins: accounts, leafnodes: ofManual }, /account \$G.*leafnodes\.authorization\.account/],
+  ['a proxy', { since: '2.12.0', leafnodes: ofManual.replace('{', '{ proxy_required: true,') }, /proxy_required/],
+  ['no TLS', { tls: { caFile } }, /offers no TLS.*leafnodes\.tls/],
+  ['an unknown CA', { leafnodes: tlsWith() }, /cannot trust.*leafnodes\.tls/],
+  ['no client certificate', { leafnodes: tlsWith('verify: true'), tls: { caFile } }, /leafnodes\.tls.*verify/],
+  ['an unmapped certificate', { leafnodes: tlsWith('verify_and_map: true'), tls: mutual }, /verify_and_map/],
+  [
+    'another pinned certificate',
+    { leafnodes: tlsWith(`verify: true, pinned_certs: ["${'a'.repeat(64)}"]`), tls: mutual },
+    /pinned_certs/,
+  ],
+  [
+    'TLS first',
+    { since: '2.10.0', leafnodes: tlsWith('handshake_first: true, timeout: 0.1') },
+    /leafnodes\.tls\.handshake_first/,
+  ],
+  ['the client port', { isClientPort: true }, /is not a leafnode port.*leafnodes\.listen/],
+];
+
+for (const [name, setup, problem] of links.filter(([, { since = '2.9.0' }]) => hasNatsVersion(since))) {
+  test(`with ${name}, the link ${problem ? 'names the setting' : 'works'}`, async (t) => {
+    const { nats, servers, bus } = await start(t, setup);
+    const link = new LeafLink({ ...nats, servers }, bus, () => {});
+    t.teardown(() => link.close());
+    await until('the link has its result', () => {
+      if (problem ? problem.test(link.problem ?? '') : link.problem === undefined) return true;
+      throw new Error(link.problem ?? 'the link works');
+    });
+    t.pass();
+  });
+}
+
+/** Starts a watch whose next probe waits for `again`. If the port must not be `open`, its pauses are skipped. */
+async function startWatch(t: Ending, setup: Setup, isOpen: boolean) {
+  const started = await start(t, setup);
+  const warnings: string[] = [];
+  let next: (() => void) | undefined;
+  const after = (delayMs: number, action: () => void) => {
+    if (delayMs < probeAgainMs.open)
+      return systemClock.after(isOpen && delayMs < probeAgainMs.unknown ? delayMs : 20, action);
+    next = action;
+    return { cancel: () => {} };
+  };
+  const logger = { ...silentLogger, warn: (_: object, text: string) => void warnings.push(text) };
+  const { bus, nats, servers: jetstreamLeafServers } = started;
+  const watch = new LeafPortWatch({ bus, logger, clock: { ...systemClock, after } }, { nats, jetstreamLeafServers });
+  t.teardown(() => watch.stop());
+  const again = async (): Promise<void> => {
+    next?.();
+    next = undefined;
+    await until('the port is probed', () => next !== undefined);
+  };
+  await again();
+  return { ...started, watch, warnings, again };
+}
+
+const isOld = !hasNatsVersion('2.12.0');
+const ports: readonly (readonly [string, Setup, boolean])[] = [
+  ['no authorization', {}, isOld],
+  ['a token for clients', token, isOld],
+  ['TLS alone', { leafnodes: tlsWith(), tls: mutual }, isOld],
+  ['min_version', { leafnodes: 'min_version: "2.9.0"' }, isOld],
+  ["the nodes' account as its default", { logins: accounts, leafnodes: 'authorization { account: STORE }' }, isOld],
+  ['the nodes in a named account', { logins: accounts }, false],
+  ['a login that the URL has', { leafnodes: ownLogin, urlLogin: 'leaf:other@' }, false],
+  ['client certificates', { leafnodes: tlsWith('verify: true'), tls: mutual }, false],
+];
+
+for (const [name, setup, isOpen] of ports) {
+  test(`a port with ${name} is ${isOpen ? 'open' : 'closed'}`, async (t) => {
+    const { watch, shown, warnings } = await startWatch(t, setup, isOpen);
+    t.deepEqual([watch.status, warnings.length], isOpen ? [{ openLeafPorts: [shown] }, 1] : [{}, 0]);
+  });
+}
+
+test('an open port is logged once and without its password, and the block of the manual closes it', async (t) => {
+  const setup = { logins: `${users}\nno_auth_user: node`, urlLogin: 'leaf:other@' };
+  const { watch, shown, warnings, again, server, configWith } = await startWatch(t, setup, true);
+  await again();
+  t.deepEqual(watch.status, { openLeafPorts: [shown] });
+  await server.stop();
+  server.reload(configWith(ofManual));
+  await server.start();
+  await again();
+  t.deepEqual(watch.status, {});
+  t.deepEqual(
+    warnings.map((text) => text.split(',')[0]),
+    [`the leafnode port ${shown} accepts connections without a login`],
+  );
+});

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 import { isRingraftError, messageOf } from '../base/index.js';
-import { type Pages } from '../protocol/metrics/index.js';
+import type { Pages } from '../protocol/metrics/index.js';
 import {
   buildLogger,
   configFrom,

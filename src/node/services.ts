@@ -2,7 +2,14 @@
  * The services that a node runs beside its shards: its own client, watches, the NATS API, the JetStream API and
  * mirrors. kvd, the simulations and the tests of counts all start them here, each with its own ports.
  */
-import { type Clock, isRingraftError, type Logger, type NodeId, type Random } from '../base/index.js';
+import {
+  type Clock,
+  isRingraftError,
+  type Logger,
+  type NodeId,
+  type Random,
+  retryUntilAvailable,
+} from '../base/index.js';
 import { connectClient } from '../client/direct/index.js';
 import { MirrorKeeper, type MirrorKeeperParts, OtherSites } from '../client/mirror/index.js';
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
@@ -10,7 +17,6 @@ import type { Bus, LeafPort } from '../protocol/transport/index.js';
 import { type ServiceOptions, startService, usualLimits, warnOfStreams } from './api/index.js';
 import { startJetStream } from './jetstream-api/index.js';
 import type { Host } from './multiraft/index.js';
-import { retryUntilAvailable } from '../base/index.js';
 import {
   greatestRevision,
   hasSeen,
@@ -51,6 +57,7 @@ export type Services = {
   /** The caller closes it after the host has stopped, because the host's transactions use it until then. */
   readonly client: Client;
   readonly watches: Watches;
+  readonly mirrors: MirrorKeeper;
   /** Stops accepting requests, and resolves when those in flight are answered. */
   stop(): Promise<void>;
 };
@@ -73,6 +80,7 @@ export async function startServices(
   return {
     client,
     watches,
+    mirrors,
     async stop() {
       await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
     },

@@ -13,9 +13,9 @@ import {
   seededRandom,
 } from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
-import { startService } from '../../src/node/api/index.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
 import { Host, LocalMap } from '../../src/node/multiraft/index.js';
+import { startServices } from '../../src/node/services.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import type { Bus } from '../../src/protocol/transport/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
@@ -164,20 +164,18 @@ async function startNode(
   return { id, host, bus, storage, clock: counts };
 }
 
-/** Starts the node's own client and its NATS API, as src/node/serve.ts does. */
 async function serveApi(loop: EventLoop, { id, host, bus, clock: counts }: CountedNode): Promise<void> {
-  const options = {
-    cluster,
+  const ports = {
+    bus,
+    logger,
     clock: loop.clock(counts),
     random: seededRandom(10 + Number(id.slice(1))),
-    door: host.door,
+    stopping: new AbortController().signal,
+    connectRemote: () => assert.fail('no workload has a mirror'),
   };
-  startService(bus, await connectClient(bus, options), {
-    ...{ prefix, cluster, version: 'counted', nodeId: id },
-    clock: host.clusterClock,
-    map: () => host.maps.current,
-    watches: { ask: () => assert.fail('no workload watches'), stop: silent, shardCount: 1 },
-  });
+  const services = await startServices(host, ports, { cluster, subjectPrefix: prefix, version: 'counted', nodeId: id });
+  // The periodic search for mirrors would be counted as timers of the operations.
+  await services?.mirrors.stop();
 }
 
 /** Runs the loop until the promise settles, and returns its result. */

@@ -9,7 +9,7 @@ import { Watcher } from '../../src/client/api/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
 import type { RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
-import { serve } from './watch-cuts.js';
+import { serve } from './scenario-service.js';
 
 const name = 'orders';
 const leaderless: RequestedBucketSettings = { mode: 'leaderless', merge: 'newest' };

@@ -6,8 +6,9 @@ import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
+import { serve } from './scenario-service.js';
 import type { SimNode } from './sim-node.js';
-import { everything, programAt, serve } from './watch-cuts.js';
+import { everything, programAt } from './watch-cuts.js';
 
 const hourMs = 3_600_000;
 
@@ -86,7 +87,7 @@ for (const byMs of [hourMs, -hourMs]) {
 
 test(
   'a leader whose clock alone is ahead does not tell a returning watcher that a live key has expired',
-  scenario({ level: newestFeatureLevel }, async (t, s) => {
+  scenario({ level: newestFeatureLevel, hasIdentities: true }, async (t, s) => {
     const catchUp = async (since: string | undefined) => {
       const { id } = s.leader();
       await serve(s, s.leader());

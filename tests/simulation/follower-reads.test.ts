@@ -5,14 +5,13 @@
  */
 import test from '#ava';
 import { levelFor, newestFeatureLevel } from '../../src/base/index.js';
-import type { Client } from '../../src/client/direct/client.js';
-import type { Host } from '../../src/node/multiraft/index.js';
 import { decodeEnvelope } from '../../src/protocol/wire/index.js';
 import type { MessageType } from '../../src/raft/index.js';
 import { followerMutants } from './follower-mutants.js';
 import type { Passage } from './network.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket as bucket } from './scenario-client.js';
+import { serve } from './scenario-service.js';
 import type { SimNode } from './sim-node.js';
 
 const newest = { level: newestFeatureLevel };
@@ -197,10 +196,7 @@ async function leaveTransactionUnfinished(s: Scenario) {
   const keys = s.shardIds.map((shard) => s.keyOf(shard));
   const node = s.nodes.find((one) => s.shardIds.every((shard) => s.leader(shard) !== one)) as SimNode;
   const near = await s.clientIn(node);
-  for (const home of s.nodes) {
-    const { homeDoor } = (await s.clientIn(home)).raw as Client;
-    (home.host as Host).transactionClient = homeDoor;
-  }
+  for (const home of s.nodes) await serve(s, home);
   const coordinator = s.newClient('c2');
   await s.wait(coordinator.connect());
   for (const key of keys) await s.wait(s.client.raw.put(bucket, key, 'old'));

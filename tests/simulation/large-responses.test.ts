@@ -28,7 +28,7 @@ for (const shards of [1, 4]) {
     `a transaction over ${shards} shards is refused before it commits if its values do not fit as JSON`,
     clusterScenario({ shards, seeds: [1] }, async (t, s) => {
       await s.begin();
-      const api = startScenarioService(s);
+      const api = await startScenarioService(s);
       for (const value of [Buffer.alloc(26_000, 200), Buffer.alloc(6000, 1), Buffer.alloc(17_000, '"')]) {
         await putPictures(s, value);
         t.like(await api.json('kv.txn.default', { [success]: sale }), { error: { code: 'TOO_LARGE', happened: 'no' } });
@@ -46,7 +46,7 @@ test(
   'a transaction that committed through protobuf is reported as done when it is repeated in JSON',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
     await s.begin();
-    const api = startScenarioService(s);
+    const api = await startScenarioService(s);
     const picture = Buffer.alloc(26_000, 200);
     await putPictures(s, picture);
     const work = sale.map(({ op, key }) => ({ op, key: Buffer.from(key) }));
@@ -69,7 +69,7 @@ test(
   'a history result that does not fit into a batch response does not drop the outcomes of writes',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
     await s.begin();
-    const api = startScenarioService(s);
+    const api = await startScenarioService(s);
     await putPictures(s, Buffer.alloc(26_000, 200));
     const ops = [{ op: 'incr', key: 'sold' }, ...['front', 'back'].map((key) => ({ op: 'history', key }))];
     const results = [
@@ -85,7 +85,7 @@ test(
   'a completed getdel is not reported as failed when it is repeated in an encoding too large for its value',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
     await s.begin();
-    const api = startScenarioService(s);
+    const api = await startScenarioService(s);
     await putPictures(s, Buffer.alloc(20_000, 1));
     const first = await api.request('kv.getdel.default.front', Buffer.alloc(0), { 'Kv-Request-Id': 'take' });
     t.is(first.payload.length, 20_000);

@@ -11,6 +11,9 @@ import { matches } from '../support/subjects.js';
 import type { Life } from './life.js';
 import type { World } from './world.js';
 
+/** Unlike the product's bus, the simulated one shows a message's status, which JetStream clients read. */
+export type SimMessage = BusMessage & Pick<PublishOptions, 'status'>;
+
 type Listener = {
   readonly owner: Endpoint;
   readonly lane: Lane;
@@ -123,7 +126,21 @@ export class Network {
     for (const listener of this.listeners) if (listener.owner === endpoint) this.listeners.delete(listener);
   }
 
-  publish(from: Endpoint, lane: Lane, subject: string, payload: Buffer, options: PublishOptions): void {
+  /** Whether the server of `from` knows a subscription to exactly this subject or pattern. */
+  hasSubscriber(from: string, subject: string): boolean {
+    return this.listenersTo(subject).some(
+      ({ owner, pattern }) => owner.connected && this.isReachable(from, owner.name) && pattern.join('.') === subject,
+    );
+  }
+
+  publish(
+    from: Endpoint,
+    lane: Lane,
+    subject: string,
+    payload: Buffer,
+    options: PublishOptions,
+    shownSubject = subject,
+  ): void {
     this.counts.messages++;
     const found: Listener[] = [];
     const queues = new Map<string, Listener[]>();
@@ -138,12 +155,19 @@ export class Network {
       else queue.push(listener);
     }
     for (const queue of queues.values()) found.push(this.world.pick(queue));
-    const { replyTo, headers } = options;
+    const { replyTo, headers, status } = options;
     if (found.length === 0) {
       if (replyTo !== undefined) this.refuse(from, replyTo);
       return;
     }
-    const message: BusMessage = { subject, payload, replyTo, headers, noResponders: false };
+    const message: SimMessage = {
+      subject: shownSubject,
+      payload,
+      replyTo,
+      headers,
+      noResponders: false,
+      ...(status && { status }),
+    };
     for (const listener of found) this.send(from, lane, listener, message);
   }
 

@@ -9,7 +9,7 @@ import { lock } from '../../src/client/locks/index.js';
 import { lockPartsOf } from '../../src/client/sdk/locks.js';
 import type { RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
-import { serve } from './watch-cuts.js';
+import { serve } from './scenario-service.js';
 
 const bucket = 'config';
 const small = { shards: 1, seeds: [1] };

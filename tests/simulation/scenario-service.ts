@@ -1,27 +1,25 @@
-/** The NATS API in front of a simulated cluster, and JSON or protobuf requests to it. */
-import { nodeId, RingraftError } from '../../src/base/index.js';
-import { startService } from '../../src/node/api/index.js';
+/** The services of simulated nodes, and JSON or protobuf requests to their NATS API. */
 import type { BusHeaders, BusMessage } from '../../src/protocol/transport/index.js';
 import type { ClusterScenario } from './cluster-scenario.js';
 import { Life } from './life.js';
+import type { SimNode } from './sim-node.js';
 
 export type ScenarioService = {
   request(subject: string, payload: Buffer, headers?: BusHeaders): Promise<BusMessage>;
   json(subject: string, body: object): Promise<unknown>;
 };
 
+/** Starts the services of a running node, and returns its own client. */
+export async function serve(s: Pick<ClusterScenario, 'wait'>, { id, services }: SimNode) {
+  const started = services && (await s.wait(services.start()));
+  if (started === undefined) throw new Error(`${id} is not running`);
+  return started.client;
+}
+
 /** Call after the scenario has begun. */
-export function startScenarioService(s: ClusterScenario): ScenarioService {
-  const { network } = s.cluster;
-  const { life, raw } = s.client;
-  startService(network.connect('api', life), raw, {
-    ...{ prefix: 'kv', cluster: 'sim', version: '0', nodeId: nodeId('api'), clock: life.clock },
-    watches: {
-      ask: (_, asker) => asker.fail(new RingraftError('BAD_REQUEST', 'no watches here')),
-      stop: () => {},
-      shardCount: 1,
-    },
-  });
+export async function startScenarioService(s: ClusterScenario): Promise<ScenarioService> {
+  const { network, founders } = s.cluster;
+  for (const node of founders) await serve(s, node);
   const bus = network.connect('user', new Life('user', s.world, { rate: 1, wallOffsetMs: 0 }));
   const request: ScenarioService['request'] = (subject, payload, headers = {}) =>
     s.wait(

@@ -15,7 +15,7 @@ import type { HostLimits } from '../../src/node/multiraft/groups/options.js';
 import { arcAt, initHash, ringHash } from '../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import type { RaftOptions } from '../../src/raft/index.js';
-import { usualSettings, usualTimings, withoutSystem } from '../support/maps.js';
+import { usualSettings, usualTimings, withIdentities, withoutSystem } from '../support/maps.js';
 import {
   assertLinearizable,
   compareStates,
@@ -50,6 +50,8 @@ export type ScenarioOptions = {
   readonly cpu?: NodeSettings['cpu'];
   /** The feature level. Default: the first. */
   readonly level?: number;
+  /** Only a manager assigns identities. Without them, bare hosts issue the watch tokens of release 0.2. */
+  readonly hasIdentities?: boolean;
   /** The timeout of each operation, including its retries. */
   readonly timeoutMs?: number;
   readonly seeds?: readonly number[];
@@ -128,7 +130,8 @@ export class Scenario {
       }),
     );
     const map = options.isLeaderless === true ? withBuckets(founding, bucketsWith(2, 2)) : founding;
-    this.map = options.level === undefined ? map : { ...map, level: options.level };
+    const leveled = options.level === undefined ? map : { ...map, level: options.level };
+    this.map = options.hasIdentities === true ? withIdentities(leveled) : leveled;
     const settings: NodeSettings = {
       raft: { ...usualRaft, ...options.raft },
       limits: { ...usualLimits, ...options.limits },

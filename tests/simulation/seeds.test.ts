@@ -27,9 +27,14 @@ const samples: readonly (readonly [flags: readonly string[], seeds: number, cove
     { 'features that met': some(({ pairs = [] }) => Number(pairs.includes('cross-bucket + size'))) },
   ],
   [
-    ['--store', '--on', 'ordered,watch,history', '--off', 'bulk,mirror,burst,upgrade'],
+    ['--store', '--on', 'ordered,watch,history,jetstream,batching', '--off', 'bulk,mirror,burst,upgrade'],
     1,
-    { 'a watcher of an ordered bucket': some(({ pairs = [] }) => Number(pairs.includes('ordered + watch'))) },
+    {
+      'a watcher of an ordered bucket': some(({ pairs = [] }) => Number(pairs.includes('ordered + watch'))),
+      'a JetStream consumer beside batched calls': some(({ pairs = [] }) =>
+        Number(pairs.includes('batching + jetstream')),
+      ),
+    },
   ],
   [['--value-files'], 1, { 'reclaimed value files': some(({ valueFiles }) => valueFiles) }],
 ];

@@ -36,6 +36,7 @@ import type { IndexJudge } from './index-judge.js';
 import { type ClockFault, Life } from './life.js';
 import { mutation } from './mutants.js';
 import type { Endpoint, Network } from './network.js';
+import { NodeServices } from './node-services.js';
 import { Machine } from './sim-disk.js';
 import { valueDirectory } from './value-disk.js';
 import type { World } from './world.js';
@@ -110,6 +111,8 @@ export class SimNode {
   store: StateMachine | undefined;
   objects: StateMachine | undefined;
   cluster: ClusterNode | undefined;
+  /** They run only once a test starts them. */
+  services: NodeServices | undefined;
   diskSpace: DiskSpaceMonitor | undefined;
   private engine: WaitingEngine | undefined;
   private wal: Wal | undefined;
@@ -288,6 +291,7 @@ export class SimNode {
     if (life.isDead) return;
     this.cluster = cluster;
     this.host = host;
+    this.services = new NodeServices(host, parts, options);
     this.store = store;
     this.objects = objects;
     this.engine = engine;
@@ -349,7 +353,7 @@ export class SimNode {
     life.clock.after(afterMs, () => host.adoptMap({ ...map, epoch: map.epoch + 1, level: 2 }));
   }
 
-  /** Starts the cluster services as `serve.ts` does. Returns undefined for a bare host. */
+  /** Starts the host with its cluster duties. Returns undefined for a bare host. */
   private async startCluster(
     life: Life,
     parts: Omit<ClusterNodeParts, 'diskUsage' | 'restart'>,
@@ -374,7 +378,7 @@ export class SimNode {
     this.trace('stopping');
     this.isStopping = true;
     this.engine?.stopWaiting();
-    await cluster.stop();
+    await this.services?.stop(() => cluster.stop());
     try {
       await objects?.close();
       await store?.close();
@@ -424,6 +428,7 @@ export class SimNode {
     this.life = undefined;
     this.endpoint = undefined;
     this.host = undefined;
+    this.services = undefined;
     this.store = undefined;
     this.objects = undefined;
     this.diskSpace = undefined;

@@ -7,26 +7,21 @@ import test from '#ava';
 import { levelFor, newestFeatureLevel } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import { connectClient, type KeyClient } from '../../src/client/direct/index.js';
-import { startService } from '../../src/node/api/index.js';
 import { copiesRest } from './leaderless-scenario.js';
 import { Life } from './life.js';
 import type { Endpoint, Passage } from './network.js';
 import { type Scenario, scenario } from './scenario.js';
+import { serve } from './scenario-service.js';
 
-const options = { isLeaderless: true, nodes: 5, shards: 3, timeoutMs: 5000 };
+const options = { level: newestFeatureLevel, isLeaderless: true, nodes: 5, shards: 3, timeoutMs: 5000 };
 const farSide = ['n3', 'n4', 'n5'];
 
 const behindRoutes = (endpoint: Endpoint): Endpoint => Object.assign(endpoint, { hasSingleServer: false });
 
-async function serve(s: Scenario, level = newestFeatureLevel): Promise<void> {
+async function serveAll(s: Scenario): Promise<void> {
   for (const node of s.nodes) {
-    const bus = behindRoutes(node.endpoint as Endpoint);
-    const { raw, life } = await s.clientIn(node);
-    startService(bus, raw, {
-      ...{ prefix: 'kv', cluster: 'sim', version: '0', nodeId: node.id, clock: life.clock },
-      map: () => ({ ...s.map, level }),
-      watches: { ask: () => {}, stop: () => {}, shardCount: 1 },
-    });
+    behindRoutes(node.endpoint as Endpoint);
+    await serve(s, node);
   }
 }
 
@@ -58,7 +53,7 @@ for (const [kind, connect] of Object.entries(kinds)) {
   test(
     `${kind} clients that connect before and during a silent partition are served on the minority side`,
     scenario(options, async (t, s) => {
-      await serve(s);
+      await serveAll(s);
       await s.wait(s.client.put('plain', 'v'));
       const early = await connect(s);
       await s.wait(early.incr('counter', 'a', 0));
@@ -83,7 +78,7 @@ for (const [kind, connect] of Object.entries(kinds)) {
   test(
     `steady ${kind} clients of a healthy cluster send one message for each increment`,
     scenario(options, async (t, s) => {
-      await serve(s);
+      await serveAll(s);
       const client = await connect(s);
       await s.wait(client.incr('counter', 'a', 1));
       await s.run(100);
@@ -102,7 +97,7 @@ for (const [kind, connect] of Object.entries(kinds)) {
 test(
   'an increment counts once although its receipts are lost and many copies arrive',
   scenario(options, async (t, s) => {
-    await serve(s);
+    await serveAll(s);
     const client = await kinds.application(s);
     s.cut(['n1', 'n2', 'user'], farSide);
     let receipts = 0;
@@ -117,8 +112,8 @@ test(
 
 test(
   'while older nodes may be in the cluster, an increment is sent once and its loss is reported as unknown',
-  scenario(options, async (t, s) => {
-    await serve(s, levelFor('namedRequests') - 1);
+  scenario({ ...options, level: levelFor('namedRequests') - 1 }, async (t, s) => {
+    await serveAll(s);
     const client = await kinds.application(s);
     s.cut(['n1', 'n2', 'user'], farSide);
     let sent = 0;

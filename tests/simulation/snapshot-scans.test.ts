@@ -136,7 +136,7 @@ test(
     await s.begin();
     await s.ask({ op: 'createBucket', name: 'ordered', ordered: true });
     await s.run(500);
-    const { json } = startScenarioService(s);
+    const { json } = await startScenarioService(s);
     for (const bucket of ['default', 'ordered']) {
       await putAll(s, 'abcde', '1', bucket);
       const scan = async (body: object) => (await json(`kv.scan.${bucket}`, body)) as Page;

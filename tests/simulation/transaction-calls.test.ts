@@ -6,15 +6,15 @@
  */
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
-import { isRingraftError, nodeId, pause, randomBetween } from '../../src/base/index.js';
+import { isRingraftError, pause, randomBetween } from '../../src/base/index.js';
 import { connectRequests, type Watcher } from '../../src/client/api/index.js';
 import type { KeyClient, TransactionRequest } from '../../src/client/direct/index.js';
 import { Bucket } from '../../src/client/sdk/bucket.js';
 import { json, type Transacting, type TransactionCallOptions, text } from '../../src/client/sdk/index.js';
 import { transact } from '../../src/client/sdk/transact.js';
-import { startService } from '../../src/node/api/index.js';
 import { type MapShard, middleOf } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
+import { serve } from './scenario-service.js';
 
 const name = 'default';
 const timeoutMs = 20_000;
@@ -34,15 +34,10 @@ function doorOf(s: ClusterScenario, keys: KeyClient) {
 
 type Door = ReturnType<typeof doorOf>;
 
-function applicationOf(s: ClusterScenario): KeyClient {
-  const { life, raw } = s.client;
+async function applicationOf(s: ClusterScenario): Promise<KeyClient> {
+  const { life } = s.client;
   const { clock } = life;
-  const identity = { prefix: 'kv', cluster: 'sim', version: '0', nodeId: nodeId('n1') };
-  startService(s.cluster.network.connect('service', life), raw, {
-    ...identity,
-    clock,
-    watches: { ask: () => {}, stop: () => {}, shardCount: 1 },
-  });
+  for (const node of s.cluster.founders) await serve(s, node);
   return connectRequests(s.cluster.network.connect('application', life), {
     prefix: 'kv',
     clock,
@@ -56,7 +51,7 @@ function story(title: string, body: (t: ExecutionContext, door: Door) => Promise
       `${user}: ${title}`,
       clusterScenario({ founders: 1, replication: 1, shards: 4, seeds: [1] }, async (t, s) => {
         await s.begin();
-        await s.wait(body(t, doorOf(s, user === 'application' ? applicationOf(s) : s.client.raw)));
+        await s.wait(body(t, doorOf(s, user === 'application' ? await applicationOf(s) : s.client.raw)));
       }),
     );
   }
@@ -249,7 +244,8 @@ story("an error at the deadline names the caller's timeout, not the last request
     return ((await ending(() => transact(work, { timeout: 1000 }))) as Error).message;
   };
   await bucket.put('a', 1);
-  s.cluster.leaderOf((s.map.shards[0] as MapShard).id)?.crash(false);
+  // The shards stop, and the node's API goes on.
+  await s.cluster.leaderOf((s.map.shards[0] as MapShard).id)?.cluster?.stop();
   t.regex(await failure((tx) => tx.put(bucket, 'a', 2)), / 1000 ms/);
   t.regex(await failure((tx) => tx.get(bucket, 'a')), / 1000 ms/);
 });
@@ -268,7 +264,7 @@ test(
   'calls through both clients apply each request id once while shards split and their leaders crash',
   clusterScenario({ shards: 2, seeds: [1, 2, 3, 4, 5, 6, 7, 8] }, async (t, s) => {
     await s.begin();
-    const doors = [doorOf(s, s.client.raw), doorOf(s, applicationOf(s))] as const;
+    const doors = [doorOf(s, s.client.raw), doorOf(s, await applicationOf(s))] as const;
     const [{ bucket, clock, values }] = doors;
     await s.wait(createUniqueIndex(doors[0]));
     const random = s.world.fork();

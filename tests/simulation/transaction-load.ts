@@ -68,26 +68,9 @@ export class TransactionLoad {
   private readonly between = (min: number, max: number): number => randomBetween(this.random, min, max);
   private readonly pick = <T>(list: readonly T[]): T => list[this.between(0, list.length - 1)] as T;
 
-  /**
-   * Call when an incarnation of the node starts serving. As in `serve.ts`, its client reaches the other shards of
-   * transactions.
-   */
-  moveIn({ life, endpoint, host }: SimNode): void {
-    if (life === undefined || endpoint === undefined || host === undefined) return;
-    const { clock } = life;
-    const connecting = connectClient(endpoint, {
-      cluster: 'sim',
-      clock,
-      random: this.random,
-      timeoutMs: 1000,
-      door: host.door,
-    });
-    connecting.then(
-      (client) => {
-        host.transactionClient = client.homeDoor;
-      },
-      () => life.clock.after(50, () => this.moveIn({ life, endpoint, host } as SimNode)),
-    );
+  /** Call when an incarnation of the node starts serving. Its own client reaches the other shards of transactions. */
+  moveIn({ services }: SimNode): void {
+    services?.start({ ownClient: { timeoutMs: 1000 } }).catch((error: unknown) => this.parts.world.fail(error));
   }
 
   start(): void {

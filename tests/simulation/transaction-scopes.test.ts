@@ -5,14 +5,14 @@
  * generated permissions deny.
  */
 import test from '#ava';
-import { nodeId, pause, type RingraftError, randomBetween } from '../../src/base/index.js';
+import { pause, type RingraftError, randomBetween } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import { Bucket } from '../../src/client/sdk/bucket.js';
 import { json, type Transacting, text } from '../../src/client/sdk/index.js';
 import { transact } from '../../src/client/sdk/transact.js';
-import { startService } from '../../src/node/api/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { logIn } from './login.js';
+import { serve } from './scenario-service.js';
 
 const timeoutMs = 20_000;
 const oneNode = { founders: 1, replication: 1, shards: 4, seeds: [1] };
@@ -20,14 +20,11 @@ const success = 'then';
 
 async function begin(s: ClusterScenario, buckets: Readonly<Record<string, object>>): Promise<void> {
   await s.begin();
-  const { life, raw } = s.client;
+  const { raw } = s.client;
   for (const [name, settings] of Object.entries(buckets)) {
     await s.wait(raw.manage({ op: 'createBucket', name, ...settings }, timeoutMs));
   }
-  startService(s.cluster.network.connect('service', life), raw, {
-    ...{ prefix: 'kv', cluster: 'sim', version: '0', nodeId: nodeId('n1'), clock: life.clock },
-    watches: { ask: () => {}, stop: () => {}, shardCount: 1 },
-  });
+  for (const node of s.cluster.founders) await serve(s, node);
 }
 
 function asker(s: ClusterScenario): (subject: string, body: object) => Promise<object> {

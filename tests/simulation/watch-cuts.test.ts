@@ -8,12 +8,13 @@ import { newestFeatureLevel } from '../../src/base/index.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 import { scenarioSeeds } from './scenario-seeds.js';
+import { serve } from './scenario-service.js';
 import type { SimNode } from './sim-node.js';
-import { everything, programAt, serve } from './watch-cuts.js';
+import { everything, programAt } from './watch-cuts.js';
 
 const boundMs = 3000;
 const never = Number.POSITIVE_INFINITY;
-const usual = { level: newestFeatureLevel, timeoutMs: 30_000, raft: { quiesceAfterMs: 1000 } };
+const usual = { level: newestFeatureLevel, hasIdentities: true, timeoutMs: 30_000, raft: { quiesceAfterMs: 1000 } };
 
 /** Roles with respect to the first shard. */
 type Roles = { readonly leader: SimNode; readonly one: SimNode; readonly other: SimNode };

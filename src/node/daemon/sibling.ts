@@ -14,6 +14,7 @@ import {
   type Logger,
   levelFor,
   RingraftError,
+  retryUntilAvailable,
   supports,
 } from '../../base/index.js';
 import {
@@ -26,7 +27,6 @@ import {
 import type { NodeMetadata } from '../../storage/state-machine/index.js';
 import { decodeSavedMap, type Origin } from '../cluster/index.js';
 import type { Member } from './members.js';
-import { retryUntilAvailable } from '../../base/index.js';
 import { type Marker, SiblingMarkers } from './sibling-markers.js';
 import { retryWhileDiskIsFull } from './start-space.js';
 

@@ -50,7 +50,7 @@ type Started = { readonly ticket: Ticket | undefined; readonly answer: Promise<A
 const maxInFlightForFlow = 8192;
 const narrowestForm = 'clients that ask directly (allow_direct) need the least room';
 
-class JetStreamService implements JetStreamApi {
+export class JetStreamService implements JetStreamApi {
   private readonly consumers: Consumers;
   private readonly responder: Responder;
   private readonly subscriptions: Pick<BusSubscription, 'drain'>[] = [];

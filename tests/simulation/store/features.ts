@@ -19,6 +19,8 @@ const bucketFeatures = [
   'filter',
   'size',
   'request-id',
+  'jetstream',
+  'batching',
   'bulk',
   'configure',
   'recreate',

@@ -16,6 +16,7 @@ import { mirrorMutants } from '../mirror-mutants.js';
 import { orderedMutants } from '../ordered-mutants.js';
 import { recoveryMutants } from '../recovery-mutants.js';
 import { snapshotMutants } from '../snapshot-mutants.js';
+import { apiMutants } from './api-mutants.js';
 
 /** A lock holder renews its lease but never checks its key. */
 function holderIgnoresItsKey(): void {
@@ -54,6 +55,7 @@ export const storeMutants = {
   ...leaseMeetingMutants,
   ...mirrorMutants,
   ...clientMutants,
+  ...apiMutants,
   ...recoveryMutants,
   ...orderedMutants,
   ...snapshotMutants,

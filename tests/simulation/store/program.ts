@@ -26,7 +26,7 @@ export class Program {
     readonly random: Random,
     readonly keys: KeyClient,
     readonly isDirect: boolean,
-    bus: ReturnType<Site['network']['connect']>,
+    readonly bus: ReturnType<Site['network']['connect']>,
   ) {
     const { clock } = life;
     this.clock = clock;

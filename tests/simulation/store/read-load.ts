@@ -40,7 +40,7 @@ export class ReadLoad {
     return program.pick(kinds).call(this, new Call(program.site, bucket, program.name));
   }
 
-  private async get(call: Call): Promise<void> {
+  async get(call: Call): Promise<void> {
     const { program } = this;
     const key = hotKey(program);
     const consistency = program.pick(['linearizable', 'lease', 'quorum'] as const);

@@ -18,7 +18,7 @@ import type { NodeParts, NodeSettings } from '../sim-node.js';
 import type { World } from '../world.js';
 import { Eras } from './eras.js';
 import type { Effects } from './features.js';
-import { clusterName, startServices, subjectPrefix } from './node-services.js';
+import { clusterName, serve, subjectPrefix } from './node-services.js';
 import { recordChanges } from './recorder.js';
 import { type BucketTruth, Timeline, type Version } from './truth.js';
 import { boundWork } from './work.js';
@@ -89,7 +89,8 @@ export class Site {
     this.network.hasSingleServer = false;
     if (parts.hasSmallMessages) this.network.maxPayloadBytes = 32 * 1024;
     // NATS delivers at most once, and a plain request without a request id relies on that.
-    this.network.mayDouble = (subject) => !subject.startsWith(`${subjectPrefix}.`);
+    this.network.mayDouble = (subject) =>
+      ![`${subjectPrefix}.`, '$JS.', '$KV.'].some((root) => subject.startsWith(root));
     this.recentBytes = parts.world.pick([1000, 100_000]);
     this.clients.push(`${this.name}-admin`);
     this.found(parts.oldLevel);
@@ -142,7 +143,7 @@ export class Site {
         management: { downAfterMs: world.pick([3000, 6000]), maxMoves: world.pick([1, 4]) },
         gossip: { periodMs: 500, pingTimeoutMs: 100 },
         onStore: (store, node) => recordChanges(this, store, node),
-        onServing: (node) => void startServices(this, node).catch((error: unknown) => world.fail(error)),
+        onServing: (node) => void serve(this, node).catch((error: unknown) => world.fail(error)),
       },
       trace,
     );

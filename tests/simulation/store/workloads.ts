@@ -1,10 +1,13 @@
 /**
  * The client processes of a run and their workloads. Two at each site survive the whole run; a third keeps crashing and
- * pausing. Two more applications at the first site may run transactions over both buckets.
+ * pausing. Two more applications at the first site may run transactions over both buckets, and another batches its
+ * calls. Each site may have a JetStream client.
  */
 import { pause } from '../../../src/base/index.js';
 import type { AtRest } from './at-rest.js';
+import { BatchLoad } from './batch-load.js';
 import { CrossBucketLoad, logins } from './cross-bucket-load.js';
+import { JetStreamLoad } from './jetstream-load.js';
 import { LeaseLoad } from './lease-load.js';
 import { OrderedLoad } from './ordered-load.js';
 import { expected, Program } from './program.js';
@@ -20,7 +23,7 @@ import { WriteLoad } from './write-load.js';
 /** A watcher's maximum lag after the faults end. */
 const maxBehindMs = 20_000;
 
-/** Enough concurrent calls for an application's client to batch them, and for a leader to pace its proposals. */
+/** Enough concurrent calls for a leader to pace its proposals. */
 const callsPerBurst = 40;
 const burstMs = 3;
 
@@ -30,6 +33,7 @@ export class Workloads {
   readonly sets: SetLoad;
   private readonly writes: WriteLoad;
   private readonly watches: WatchLoad[] = [];
+  private readonly jetStreams: JetStreamLoad[] = [];
   /** The process of each read or write loop that is still running. */
   private readonly busy: Program[] = [];
   private starting = 0;
@@ -64,6 +68,24 @@ export class Workloads {
       this.launch(site, 'app', false, (program) => this.survive(program));
       this.launchMortal(site);
       if (site.source === undefined && this.run.has('cross-bucket')) this.launchLogins(site);
+      this.launchApiClients(site).catch((error: unknown) => this.run.world.fail(error));
+    }
+  }
+
+  private async launchApiClients(site: Site): Promise<void> {
+    const { run, writes } = this;
+    if (run.has('jetstream')) {
+      const program = await Program.start(site, `${site.name}-jetstream`, false);
+      const load = new JetStreamLoad(run, program, writes);
+      this.jetStreams.push(load);
+      // With two loops, a lost request does not leave the rest of a fault untested.
+      for (const pickBucket of [() => 'a', () => program.pick(run.bucketsAt(site))])
+        this.loop(program, 500, () => load.step(pickBucket()));
+    }
+    if (run.has('batching') && site.source === undefined) {
+      const program = await Program.start(site, `${site.name}-batching`, false);
+      const load = new BatchLoad(run, program, writes);
+      this.loop(program, 1500, () => load.step(program.pick(['a', 'a', 'a', 'b'])));
     }
   }
 
@@ -162,11 +184,12 @@ export class Workloads {
       );
       return behind && `the watcher of ${behind.program.name} in ${behind.bucket} has not caught up`;
     }, maxBehindMs);
+    for (const load of this.jetStreams) await load.judgeAtRest(atRest, maxBehindMs);
   }
 
   /** Stops the watchers and makes lock holders release. */
   end(): void {
-    for (const watch of this.watches) watch.stop();
+    for (const load of [...this.watches, ...this.jetStreams]) load.stop();
     this.leases.end();
   }
 }

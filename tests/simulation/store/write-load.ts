@@ -44,6 +44,10 @@ type Write = {
   hasLostId?: boolean;
 };
 
+type Writer = {
+  put(bucket: string, key: string, value: string, options: WriteOptions): Promise<{ readonly revision: number }>;
+};
+
 /** A request that any client may repeat. */
 type Request = { readonly call: Call; readonly send: (program: Program) => Promise<unknown>; response?: string };
 
@@ -170,10 +174,17 @@ export class WriteLoad {
     for (const write of writes) if (write.first !== undefined) write.hasLostId = write.first.call.era === undefined;
   }
 
-  put(program: Program, call: Call, key: string, value: string, options: WriteOptions = {}): Promise<void> {
+  put(
+    program: Program,
+    call: Call,
+    key: string,
+    value: string,
+    options: WriteOptions = {},
+    client: Writer = program.keys,
+  ): Promise<void> {
     const { ifRevision, keepTtl } = options;
     return this.track(program, [{ call, values: new Map([[key, value]]), ifRevision, keepTtl }], async () => {
-      const { revision } = await program.keys.put(call.bucket, key, value, options);
+      const { revision } = await client.put(call.bucket, key, value, options);
       call.judge('write', (moment) => {
         const { truth } = moment;
         const version = truth.versionsOf(key).find((one) => one.value === value);

@@ -1,0 +1,48 @@
+/**
+ * An application that starts many calls in one turn, so that its client sends them as streamed batches. Each call is
+ * checked as it would be alone. The order of overlapping calls is not checked.
+ */
+import { decodePublicRequest, streamedHeader } from '../../../src/protocol/wire/index.js';
+import { expected, type Program } from './program.js';
+import { ReadLoad } from './read-load.js';
+import { Call } from './reads.js';
+import type { Run } from './run.js';
+import type { WriteLoad } from './write-load.js';
+
+/** The client sends the first few calls alone, and tries batching on a bucket after 16 more. */
+const callsPerTurn = 28;
+/** A recovery can keep the workloads running for long after the faults. */
+const maxTurns = 10;
+
+export class BatchLoad {
+  private readonly reads: ReadLoad;
+  private turns = 0;
+
+  constructor(
+    run: Run,
+    private readonly program: Program,
+    private readonly writes: WriteLoad,
+  ) {
+    this.reads = new ReadLoad(run, program);
+    const { bus } = program;
+    const publish = bus.publish.bind(bus);
+    // The feature counts only if calls really share a message.
+    bus.publish = (lane, subject, payload, options) => {
+      const ops =
+        options?.headers?.[streamedHeader] &&
+        (decodePublicRequest('KvBatchRequest', payload) as { ops?: unknown[] }).ops;
+      if (ops && ops.length > 1) run.effects.note('batching', subject.split('.').at(-1) as string);
+      publish(lane, subject, payload, options);
+    };
+  }
+
+  async step(bucket: string): Promise<void> {
+    if (++this.turns > maxTurns) return;
+    const { site, name } = this.program;
+    const call = (): Promise<void> =>
+      this.program.pick([true, false])
+        ? this.reads.get(new Call(site, bucket, name))
+        : this.writes.step(this.program, bucket);
+    await Promise.all(Array.from({ length: callsPerTurn }, () => call().catch(expected)));
+  }
+}

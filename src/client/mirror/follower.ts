@@ -155,6 +155,8 @@ async function verdictPage(source: MirrorSource): Promise<MirroredPage> {
 
 export class Follower {
   private readonly writer: string;
+  /** The signal of `run`. It also ends the retries of a write, which a node without a majority would repeat for ever. */
+  private signal: AbortSignal | undefined;
   private writes = 0;
   private revisions: number[] = [];
   private floors: (number | undefined)[] = [];
@@ -178,6 +180,7 @@ export class Follower {
    * target.
    */
   async run(signal: AbortSignal): Promise<void> {
+    this.signal = signal;
     for (let token = await this.takeOver(); !signal.aborted; token = undefined) {
       const since = token;
       await this.reading(since, signal, (source) => this.follow(source, since === undefined, signal));
@@ -385,6 +388,7 @@ export class Follower {
       } catch (error) {
         if (!isRingraftError(error) || (error.happened === 'no' && !error.mayRetry)) throw error;
         await rest();
+        this.signal?.throwIfAborted();
       }
     }
   }

@@ -107,6 +107,8 @@ function portionsOf<Item extends { readonly key: Buffer; readonly value?: Buffer
 
 export class OrderedFollower {
   private readonly writer: string;
+  /** The signal of `run`. It also ends the retries of a write, which a node without a majority would repeat for ever. */
+  private signal: AbortSignal | undefined;
   private writes = 0;
   private held: Held = { ...noProgress, isCopying: true, ordered: nothingCopied };
   /** The revision of the key that has `held`. */
@@ -125,6 +127,7 @@ export class OrderedFollower {
 
   /** Runs until the signal is aborted. Rejects like `Follower.run`, and with `Renewing`. */
   async run(signal: AbortSignal): Promise<void> {
+    this.signal = signal;
     const since = await this.takeOver();
     signal.throwIfAborted();
     const source = this.parts.open(since);
@@ -293,6 +296,7 @@ export class OrderedFollower {
       } catch (error) {
         if (!isRingraftError(error) || (error.happened === 'no' && !error.mayRetry)) throw error;
         await rest();
+        this.signal?.throwIfAborted();
       }
     }
   }

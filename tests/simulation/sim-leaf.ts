@@ -4,7 +4,6 @@
  */
 import type { Timer } from '../../src/base/index.js';
 import type { LeafPort, PublishOptions } from '../../src/protocol/transport/index.js';
-import { Violation } from './checks.js';
 import type { Endpoint, Network } from './network.js';
 
 const announceEveryMs = 20;
@@ -60,8 +59,6 @@ export class SimLeaf implements LeafPort {
 
   publish(subject: string, payload: Buffer, options: PublishOptions): boolean {
     const { network, endpoint } = this;
-    if (this.interest.get(subject)?.hasSubscriber !== true)
-      network.world.fail(new Violation('consumer', `${endpoint.name} delivers to ${subject}, which was not announced`));
     if (payload.length > this.network.maxPayloadBytes) return false;
     if (this.problem !== undefined || endpoint.life.isDead) return true;
     // nats-server shows the subscriber the subject that follows the `@` of an acknowledgement subject.

@@ -46,7 +46,10 @@ export function parseNatsAddress(text: string): NatsAddress {
   };
 }
 
-/** Why Ringraft cannot connect to this address, or undefined if it can. The text has no credentials. */
+/** Whether the scheme promises encryption. */
+export const hasTlsScheme = ({ shown }: Pick<NatsAddress, 'shown'>): boolean => /^(tls:|wss:\/\/)/i.test(shown);
+
+/** Explains that the address has a WebSocket scheme, or returns undefined if it has none. The text has no credentials. */
 export function whyNotNatsAddress(text: string): string | undefined {
   const { shown } = parseNatsAddress(text);
   if (!/^wss?:\/\//i.test(shown)) return undefined;

@@ -3,12 +3,12 @@
  * asks for that. No other file of the node builds adapters. It never ends the process, so a process can run many nodes.
  */
 import { join } from 'node:path';
-import { type Clock, isRingraftError, type Logger, messageOf, systemClock } from '../base/index.js';
+import { type Clock, isDiskFullError, isRingraftError, type Logger, messageOf, systemClock } from '../base/index.js';
 import type { ClusterConfig } from '../protocol/config/index.js';
 import { openHttpEndpoint, type Pages } from '../protocol/metrics/index.js';
 import { initHash } from '../protocol/ring/index.js';
 import { connectNats, lanes } from '../protocol/transport/index.js';
-import { chooseEngine, isDiskFullError, isEngineDamage, openEngine } from '../storage/engine/index.js';
+import { chooseEngine, isEngineDamage, openEngine } from '../storage/engine/index.js';
 import { nodeDisk, openWal } from '../storage/wal/index.js';
 import {
   type ClaimedDirectory,

@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path';
 import {
+  isDiskFullError,
   isRingraftError,
   type Logger,
   parseNatsAddress,
@@ -17,7 +18,7 @@ import type { ClusterConfig } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
 import { type Bus, CredentialWatch, LeafLink, LeafPortWatch } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
-import { isDiskFullError, type WaitingEngine } from '../storage/engine/index.js';
+import type { WaitingEngine } from '../storage/engine/index.js';
 import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
 import type { openWal } from '../storage/wal/index.js';
 import { streamNamesSubject } from './api/index.js';

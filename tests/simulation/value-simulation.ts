@@ -7,8 +7,8 @@
  * - `space`: at rest the files take at most 1.5 times the live data, plus the slack.
  */
 import { crc32 } from 'node:zlib';
-import { messageOf, pause } from '../../src/base/index.js';
-import { type Engine, type EnginePair, isDiskFullError } from '../../src/storage/engine/index.js';
+import { isDiskFullError, messageOf, pause } from '../../src/base/index.js';
+import type { Engine, EnginePair } from '../../src/storage/engine/index.js';
 import { decodePointer } from '../../src/storage/value-files/format.js';
 import { type Compression, SeparatingEngine, type ValueLimits } from '../../src/storage/value-files/index.js';
 import { lookUp } from '../../src/storage/value-files/tree-reads.js';

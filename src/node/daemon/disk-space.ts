@@ -2,11 +2,12 @@
  * The file system side of disk space monitoring: it measures free space and manages the files that hold parts of the
  * reserve.
  */
+
 import { randomFillSync } from 'node:crypto';
 import { constants } from 'node:fs';
 import { open, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import { isDiskFullError } from '../../storage/engine/index.js';
+import { isDiskFullError } from '../../base/index.js';
 import type { SegmentSpace } from '../../storage/wal/index.js';
 import {
   type Ballast,

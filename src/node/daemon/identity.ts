@@ -6,8 +6,14 @@
 import { mkdir, open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { firstFeatureLevel, newestFeatureLevel, RingraftError, syncDirectory, syncHandle } from '../../base/index.js';
-import { isDiskFullError } from '../../storage/engine/index.js';
+import {
+  firstFeatureLevel,
+  isDiskFullError,
+  newestFeatureLevel,
+  RingraftError,
+  syncDirectory,
+  syncHandle,
+} from '../../base/index.js';
 
 const fileName = 'identity.json';
 const tryAgainMs = 1000;

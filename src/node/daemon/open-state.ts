@@ -12,6 +12,7 @@
 import {
   append,
   type Clock,
+  isDiskFullError,
   isRingraftError,
   type Logger,
   messageOf,
@@ -19,14 +20,7 @@ import {
   type ShardId,
 } from '../../base/index.js';
 import { allShards, type ClusterMap } from '../../protocol/wire/index.js';
-import {
-  type Engine,
-  isDiskFullError,
-  type KeyRange,
-  unreadableRanges,
-  writtenBy,
-  wrongTables,
-} from '../../storage/engine/index.js';
+import { type Engine, type KeyRange, unreadableRanges, writtenBy, wrongTables } from '../../storage/engine/index.js';
 import { copyReadable, leaderlessPart, rangesOfPart, savedMapIn } from '../../storage/state-machine/index.js';
 import { decodeSavedMap } from '../cluster/index.js';
 import { salvageReplicas } from '../leaderless/index.js';

@@ -2,6 +2,7 @@
  * Exports spans with OpenTelemetry's SDK and OTLP exporters. No other file imports them, and this one is loaded on
  * demand. An unreachable collector costs only the spans: their queue is bounded, and no request waits for it.
  */
+import type { AgentOptions } from 'node:https';
 import { DiagLogLevel, diag, ROOT_CONTEXT, SpanKind, SpanStatusCode, TraceFlags, trace } from '@opentelemetry/api';
 import { ExportResultCode } from '@opentelemetry/core';
 import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
@@ -18,6 +19,8 @@ export type ExportSettings = {
   /** It may contain a password. */
   readonly url: string;
   readonly protocol: 'http/json' | 'http/protobuf';
+  readonly headers: Record<string, string>;
+  readonly agent: AgentOptions | undefined;
   readonly batches: NonNullable<ConstructorParameters<typeof BatchSpanProcessor>[1]>;
 };
 
@@ -50,8 +53,9 @@ function logWarnings(logger: Logger): void {
 }
 
 /** Logs only the first of consecutive failures, because a collector may be down for a long time. */
-function exporterOf({ url, protocol }: ExportSettings, logger: Logger): SpanExporter {
-  const exporter = protocol === 'http/json' ? new JsonExporter({ url }) : new ProtobufExporter({ url });
+function exporterOf({ url, protocol, headers, agent }: ExportSettings, logger: Logger): SpanExporter {
+  const options = { url, headers, ...(agent && { httpAgentOptions: agent }) };
+  const exporter = protocol === 'http/json' ? new JsonExporter(options) : new ProtobufExporter(options);
   const { origin, pathname } = new URL(url);
   let hasFailed = false;
   return {

@@ -4,8 +4,8 @@
  */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Clock, type Logger, messageOf, pause, RingraftError } from '../../base/index.js';
-import { isDiskFullError, type SpaceLender } from '../../storage/engine/index.js';
+import { type Clock, isDiskFullError, type Logger, messageOf, pause, RingraftError } from '../../base/index.js';
+import type { SpaceLender } from '../../storage/engine/index.js';
 import type { DiskSpaceMonitor } from '../multiraft/index.js';
 
 const checkIntervalMs = 500;

@@ -3,7 +3,9 @@
  * it does. As the specification requires, an empty variable counts as unset, and an invalid one is ignored with a
  * warning. The SDK reads the variables that are not named here.
  */
-import { type Clock, type Logger, messageOf } from '../../base/index.js';
+import { readFileSync } from 'node:fs';
+import { unescape as percentDecoded } from 'node:querystring';
+import { type Clock, type Logger, messageOf, proxyOptions } from '../../base/index.js';
 import type { Tracer } from '../api/index.js';
 import type { ExportParts, ExportSettings } from './opentelemetry.js';
 
@@ -56,11 +58,27 @@ class Variables {
     return fallback;
   }
 
-  /** The SDK drops a malformed header in silence. The warning does not quote it, because headers hold secrets. */
-  checkHeaders(name: string): void {
+  /**
+   * The SDK would cut a value at a `;`, and drop a malformed header in silence. The warning does not quote the header,
+   * because headers hold secrets.
+   */
+  headers(name: string): Record<string, string> {
+    const headers: Record<string, string> = {};
     for (const [at, entry] of (this.text(name)?.split(',') ?? []).entries()) {
-      if (entry.trim() === '' || (headerEntry.test(entry) && !strayPercent.test(entry))) continue;
-      this.logger.warn({}, `${name}: entry ${at + 1} is not name=value with percent encoding`);
+      const [header = '', value = ''] = entry.split(/=(.*)/s);
+      if (headerEntry.test(entry) && !strayPercent.test(entry)) headers[header.trim()] = percentDecoded(value.trim());
+      else if (entry.trim() !== '')
+        this.logger.warn({}, `${name}: entry ${at + 1} is not name=value with percent encoding`);
+    }
+    return headers;
+  }
+
+  /** Returns undefined if the file is not named or cannot be read. The SDK warns of the latter. */
+  file(suffix: string): Buffer | undefined {
+    try {
+      return readFileSync(this.text(this.exporterName(suffix)) ?? '');
+    } catch {
+      return undefined;
     }
   }
 
@@ -83,8 +101,20 @@ export function traceSettingsOf(env: Environment, logger: Logger): ExportSetting
     logger.warn({}, `${name} is not an http:// or https:// URL: no spans are exported`);
     return undefined;
   }
-  for (const signal of ['', 'TRACES_']) variables.checkHeaders(`OTEL_EXPORTER_OTLP_${signal}HEADERS`);
+  const proxy = proxyOptions();
   return {
+    headers: {
+      ...variables.headers('OTEL_EXPORTER_OTLP_HEADERS'),
+      ...variables.headers('OTEL_EXPORTER_OTLP_TRACES_HEADERS'),
+    },
+    // These options replace all of the SDK's own, including the certificates.
+    agent: proxy && {
+      ...proxy,
+      keepAlive: true,
+      ca: variables.file('CERTIFICATE'),
+      cert: variables.file('CLIENT_CERTIFICATE'),
+      key: variables.file('CLIENT_KEY'),
+    },
     // Node.js would refuse a password with a `%` that encodes nothing.
     url: url.replace(/^\w+:\/\/[^/]*@/, (login) => login.split(strayPercent).join('%25')),
     protocol: variables.words(variables.exporterName('PROTOCOL'), protocols)[0] ?? protocols[0],

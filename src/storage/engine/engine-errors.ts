@@ -2,28 +2,18 @@
  * Classifies engine errors. Only real damage may be reported as CORRUPT, because the caller reacts by replacing the
  * data.
  */
-import { type ErrorCode, isRingraftError, messageOf, RingraftError } from '../../base/index.js';
+import { type ErrorCode, isDiskFullError, messageOf, RingraftError } from '../../base/index.js';
 
 /** Patterns of RocksDB's and LevelDB's error messages. The first match wins. */
 const kinds: readonly (readonly [RegExp, ErrorCode, string])[] = [
   [/permission denied|read-only file system|operation not permitted/i, 'DENIED', 'may not be opened'],
   [/LOCK: (resource temporarily|no locks|already held)/i, 'LOCKED', 'is in use by another process'],
-  [/no space left|quota exceeded/i, 'DISK_FULL', 'finds no room on its disk'],
   [/corruption|no such file|input\/output error/i, 'CORRUPT', 'is damaged'],
 ];
 
-/** Whether a write failed because the disk is full or the user's disk quota is exhausted. */
-export function isDiskFullError(error: unknown): boolean {
-  for (let at = error; at instanceof Error; at = at.cause) {
-    if (isRingraftError(at, 'DISK_FULL') || ('code' in at && (at.code === 'ENOSPC' || at.code === 'EDQUOT')))
-      return true;
-    if (/no space left|quota exceeded/i.test(at.message)) return true;
-  }
-  return false;
-}
-
 /** Whether the engine itself reports unreadable files. Similar errors from other parts of the node do not count. */
 export function isEngineDamage(error: unknown): boolean {
+  if (isDiskFullError(error)) return false;
   const text = messageOf(error);
   return /^(Corruption|IO error): /.test(text) && kinds.find(([pattern]) => pattern.test(text))?.[1] === 'CORRUPT';
 }
@@ -31,6 +21,8 @@ export function isEngineDamage(error: unknown): boolean {
 /** Maps a failure to open to LOCKED, DENIED, DISK_FULL or CORRUPT, and to CLOSED if the cause is unknown. */
 export function openError(path: string, cause: unknown): RingraftError {
   const text = messageOf(cause);
+  if (isDiskFullError(cause))
+    return new RingraftError('DISK_FULL', `${path} finds no room on its disk: ${text}`, { cause });
   const [, code, what] = kinds.find(([pattern]) => pattern.test(text)) ?? [
     undefined,
     'CLOSED' as const,

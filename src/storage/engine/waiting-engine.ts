@@ -11,10 +11,9 @@
  *    failed.
  * 2. A waiting batch has not failed: its callback runs only when it is written, or after `stopWaiting`.
  */
-import { type Clock, RingraftError } from '../../base/index.js';
+import { type Clock, isDiskFullError, RingraftError } from '../../base/index.js';
 import type { Deletions } from './deletions.js';
 import type { Engine, EngineBatch, SeparatedValues } from './engine.js';
-import { isDiskFullError } from './engine-errors.js';
 
 type Callback = (error: Error | undefined) => void;
 type Waiting = { readonly bytes: number; readonly write: (callback: Callback) => void; readonly callback: Callback };

@@ -6,8 +6,7 @@
  * 1. Only one survey or collection runs at a time.
  * 2. No work is done and no timer runs while nothing changes.
  */
-import { BackgroundWork, messageOf, type Timer } from '../../base/index.js';
-import { isDiskFullError } from '../engine/index.js';
+import { BackgroundWork, isDiskFullError, messageOf, type Timer } from '../../base/index.js';
 import { type FileTable, type KnownFile, startOf } from './file-table.js';
 import { decodeFileRecord, nameOfFile, recordKey, type Sample } from './format.js';
 import type { Mover, MoverParts } from './mover.js';

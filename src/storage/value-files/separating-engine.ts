@@ -3,14 +3,8 @@
  * tree. A value is appended to a value file and the tree stores a pointer, so compactions move only 17 bytes for it.
  * Callers see ordinary values, and the whole engine contract holds.
  */
-import { messageOf } from '../../base/index.js';
-import {
-  type Deletions,
-  type Engine,
-  type EngineBatch,
-  isDiskFullError,
-  type SeparatedValues,
-} from '../engine/index.js';
+import { isDiskFullError, messageOf } from '../../base/index.js';
+import type { Deletions, Engine, EngineBatch, SeparatedValues } from '../engine/index.js';
 import { Appender } from './appender.js';
 import { BlockPool } from './chunk.js';
 import { FileTable } from './file-table.js';

@@ -12,6 +12,7 @@
  */
 import {
   assert,
+  isDiskFullError,
   LatencyCounts,
   type LatencySnapshot,
   messageOf,
@@ -297,7 +298,7 @@ class SegmentedWal implements Wal {
       },
       (error: NodeJS.ErrnoException) => {
         this.preparing = false;
-        if (error.code !== 'ENOSPC' && error.code !== 'EDQUOT') {
+        if (!isDiskFullError(error)) {
           this.fail(error, []);
           return;
         }

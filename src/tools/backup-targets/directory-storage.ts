@@ -3,16 +3,12 @@ import { randomUUID } from 'node:crypto';
 import type { Dirent } from 'node:fs';
 import { mkdir, open, readdir, readFile, rename, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { isMissing, messageOf, RingraftError, syncDirectory, syncHandle } from '../../base/index.js';
+import { isDiskFullError, isMissing, messageOf, RingraftError, syncDirectory, syncHandle } from '../../base/index.js';
 import { assertName, isName, type Sizes, type Storage } from './storage.js';
 
 const unfinished = '.part';
 
-const codes: Readonly<Record<string, 'DENIED' | 'DISK_FULL'>> = {
-  EACCES: 'DENIED',
-  EPERM: 'DENIED',
-  ENOSPC: 'DISK_FULL',
-};
+const codes: Readonly<Record<string, 'DENIED'>> = { EACCES: 'DENIED', EPERM: 'DENIED' };
 
 /** Creates a directory and its missing parents, durably. */
 async function makeDirectory(path: string): Promise<void> {
@@ -54,7 +50,9 @@ export class DirectoryStorage implements Storage {
   }
 
   private failure(what: string, error: unknown): RingraftError {
-    const code = codes[(error as NodeJS.ErrnoException).code ?? ''] ?? 'UNREACHABLE';
+    const code = isDiskFullError(error)
+      ? 'DISK_FULL'
+      : (codes[(error as NodeJS.ErrnoException).code ?? ''] ?? 'UNREACHABLE');
     return new RingraftError(code, `${what}: ${messageOf(error)}`, { cause: error });
   }
 

@@ -1,5 +1,5 @@
 /** The SDK's client for one bucket: its endpoint, its region and its credentials. */
-import { messageOf, RingraftError } from '../../base/index.js';
+import { messageOf, proxyOptions, RingraftError } from '../../base/index.js';
 import { checkedEndpoint, type S3Keys, type S3Place } from './s3-place.js';
 import {
   defaultProvider,
@@ -21,9 +21,6 @@ const commonOptions: S3ClientConfig = {
   requestChecksumCalculation: 'WHEN_REQUIRED',
   responseChecksumValidation: 'WHEN_REQUIRED',
   expectContinueHeader: false,
-  // There is no socket timeout: `S3Requests` has the idle timeout for S3, and the SDK has its own for credential
-  // providers.
-  requestHandler: { connectionTimeout: 10_000, socketTimeout: 0 },
 };
 
 /** The SDK accepts only regions that are valid host labels. Servers other than AWS allow any name. */
@@ -136,8 +133,12 @@ export class S3Connection {
 
   private newClient(): S3Client {
     const { endpoint, region, place } = this;
+    const agent = { keepAlive: true, ...proxyOptions() };
     return new S3Client({
       ...commonOptions,
+      // There is no socket timeout: `S3Requests` has the idle timeout for S3, and the SDK has its own for credential
+      // providers.
+      requestHandler: { connectionTimeout: 10_000, socketTimeout: 0, httpAgent: agent, httpsAgent: agent },
       ...(endpoint === undefined ? { region } : serverOptions(endpoint, place.bucket, region)),
       credentials: this.credentials,
     });

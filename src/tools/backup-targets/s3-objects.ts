@@ -8,7 +8,7 @@ import { type Clock, systemRandom } from '../../base/index.js';
 import { S3Connection } from './s3-connection.js';
 import type { S3Place } from './s3-place.js';
 import { S3Requests, s3Error } from './s3-requests.js';
-import { isListing, notS3 } from './s3-responses.js';
+import { isListing, isNoSuchKey, notS3 } from './s3-responses.js';
 import {
   DeleteObjectCommand,
   GetObjectCommand,
@@ -64,8 +64,9 @@ export class S3Objects {
   async get(key: string): Promise<Buffer | undefined> {
     const about = { shown: this.shown(key), verb: 'read' } as const;
     const command = () => new GetObjectCommand({ Bucket: this.bucket, Key: key });
-    const { status, body } = (await this.requests.send(about, command)).response;
-    if (status === 404) return undefined;
+    const { response } = await this.requests.send(about, command);
+    const { status, body } = response;
+    if (isNoSuchKey(response) || (status === 404 && !(await this.sizes(key)).has(key))) return undefined;
     if (status !== 200) throw s3Error(about, `status ${status}: ${notS3}`);
     if (body.length > 0) return body;
     // Any server can send an empty body, so a listing has to confirm that the object is empty.
@@ -77,10 +78,11 @@ export class S3Objects {
   async delete(key: string): Promise<void> {
     const about = { shown: this.shown(key), verb: 'deleted' } as const;
     const command = () => new DeleteObjectCommand({ Bucket: this.bucket, Key: key });
-    const { status } = (await this.requests.send(about, command)).response;
+    const { response } = await this.requests.send(about, command);
     // S3 acknowledges with 204, and some compatible servers with 200. Plain web servers send 200 too, so a listing has
     // to confirm the delete.
-    if (status !== 204 && status !== 404 && (await this.sizes(key)).has(key)) throw s3Error(about, notS3);
+    if (response.status !== 204 && !isNoSuchKey(response) && (await this.sizes(key)).has(key))
+      throw s3Error(about, notS3);
   }
 
   /** The objects whose keys begin with `prefix`. A size is undefined if the server does not report it. */

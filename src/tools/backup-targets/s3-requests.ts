@@ -8,10 +8,10 @@ import type { S3Connection } from './s3-connection.js';
 import {
   errorCodeOf,
   isExpired,
-  isNoSuchKey,
   isOfStaleCredentials,
   isTransient,
   isWebPage,
+  mayBeNoSuchKey,
   notS3,
   refusalIn,
   type S3Refusal,
@@ -166,7 +166,7 @@ export class S3Requests {
     if (status < 300)
       return isWebPage(response) ? { code: 'UNREACHABLE', text: notS3, retry: 'never' } : { response, output };
     const refusal = refusalIn({ ...response, status });
-    if (isNoSuchKey(refusal) && (verb === 'read' || verb === 'deleted')) return { response, output };
+    if (mayBeNoSuchKey(refusal) && (verb === 'read' || verb === 'deleted')) return { response, output };
     const retry = $metadata?.clockSkewCorrected === true ? 'now' : this.prepareRetry(client, refusal, history);
     const advice = isExpired(refusal) ? ' (the credentials have expired: start the command again with new ones)' : '';
     return { code: errorCodeOf(refusal), text: refusal.text + advice, cause: error, retry };

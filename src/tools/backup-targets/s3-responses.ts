@@ -73,12 +73,11 @@ export const isExpired = ({ code = '' }: S3Refusal): boolean => expiredCodes.has
 export const isOfStaleCredentials = (refusal: S3Refusal): boolean =>
   isExpired(refusal) || invalidKeyCodes.has(refusal.code ?? '');
 
-/**
- * Whether S3 reports that the object does not exist. A 404 without an S3 error code may come from any web server, and
- * proves nothing.
- */
-export const isNoSuchKey = ({ status, code }: S3Refusal): boolean =>
-  status === 404 && code !== undefined && code !== 'NoSuchBucket';
+export const mayBeNoSuchKey = ({ status, code }: S3Refusal): boolean => status === 404 && code !== 'NoSuchBucket';
+
+/** A 404 without an S3 error code may come from any web server, so only a listing can confirm it. */
+export const isNoSuchKey = (response: S3Response): boolean =>
+  response.status === 404 && refusalIn(response).code !== undefined;
 
 /**
  * The error code for a refused request. CONFIG and DENIED stop a continuous archive, which retries after any other

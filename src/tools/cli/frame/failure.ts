@@ -1,5 +1,5 @@
 /** Turns the failure of a command into an error message and an exit code. */
-import { isRingraftError, messageOf } from '../../../base/index.js';
+import { isDiskFullError, isRingraftError, messageOf } from '../../../base/index.js';
 import { exitCodeOf, exitCodes, type Io, inLines, json } from '../../terminal/index.js';
 import { withExplainedDenial } from './denials.js';
 
@@ -19,8 +19,6 @@ const refusals: Readonly<Record<string, string>> = {
   EACCES: 'this user may not',
   EPERM: 'this user may not',
   EROFS: 'the file system is read-only',
-  ENOSPC: 'the disk is full',
-  EDQUOT: 'the quota of this user is used up',
   ENOENT: 'there is no such file or directory',
   ENOTDIR: 'a part of the path is no directory',
   EISDIR: 'it is a directory',
@@ -30,7 +28,7 @@ const refusals: Readonly<Record<string, string>> = {
 /** Describes a file system error of the operating system in plain words. Returns undefined for other errors. */
 function systemRefusal(error: unknown): string | undefined {
   const { code = '', syscall, path } = error as Partial<NodeJS.ErrnoException>;
-  const reason = refusals[code];
+  const reason = isDiskFullError(error) ? 'the disk is full, or a disk quota is used up' : refusals[code];
   // For a failed spawn, Node already includes the program's path in `syscall`.
   const what = path === undefined || syscall === `spawn ${path}` ? syscall : `${syscall} ${path}`;
   return reason === undefined || syscall === undefined ? undefined : `cannot ${what}: ${reason} (${code})`;

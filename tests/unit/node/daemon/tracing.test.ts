@@ -2,6 +2,7 @@
  * Goal: spans are exported as OpenTelemetry's variables say, and by default as release 0.2 sent them. Method: the real
  * SDK and a collector on loopback. The tests are serial, because the SDK reads the environment of the process.
  */
+
 import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -10,6 +11,7 @@ import { gunzipSync } from 'node:zlib';
 import test from '#ava';
 import { type Clock, systemClock } from '../../../../src/base/index.js';
 import { startTracing, traceSettingsOf } from '../../../../src/node/daemon/tracing.js';
+import { followsProxySettings } from '../../../support/proxy-settings.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 type Variables = Readonly<Record<string, string>>;
@@ -178,4 +180,13 @@ test.serial('tracing needs a valid endpoint, or an explicit exporter', (t) => {
   t.is(traceSettingsOf({ OTEL_TRACES_EXPORTER: 'otlp' }, logger)?.url, 'http://localhost:4318/v1/traces');
   t.is(traceSettingsOf({ OTEL_EXPORTER_OTLP_ENDPOINT: 'me:secret@collector:4318' }, logger), undefined);
   t.deepEqual(warnings, ['OTEL_EXPORTER_OTLP_ENDPOINT is not an http:// or https:// URL: no spans are exported {}']);
+});
+
+test.serial('a header keeps its semicolons', async (t) => {
+  const { posts } = await exported({ OTEL_EXPORTER_OTLP_HEADERS: 'cookie=a=1; b=2%3B' });
+  t.is(posts[0]?.headers.cookie, 'a=1; b=2;');
+});
+
+test.serial('spans follow the proxy settings of Node.js', async (t) => {
+  t.true(await followsProxySettings(() => exported({})));
 });

@@ -1,4 +1,5 @@
 /** Goal: data reported as durable are recovered, other data may be truncated, and nothing else ever is. */
+import { constants } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from '#ava';
 import { noReplica, replicaId, type ShardId, shardId, systemClock } from '../../../../src/base/index.js';
@@ -134,28 +135,33 @@ test('pitfall 34: a failed write poisons the log, and nothing is retried', async
   t.is(disk.writes, before);
 });
 
-test('a full disk makes commits wait, loses nothing, and heals', async (t) => {
-  const disk = new SimpleDisk();
-  const wal = await open(disk, 4096);
-  wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
-  await committed(wal);
-  disk.createError = Object.assign(new Error('no space'), { code: 'ENOSPC' });
-  const large = 'x'.repeat(3000);
-  let index = 0;
-  let waiting = 0;
-  const commits = Array.from({ length: 4 }, () => {
-    wal.appendEntries(shard, [entry(++index, 1, large)]);
-    waiting++;
-    return committed(wal).finally(() => waiting--);
+for (const [name, fields] of Object.entries({
+  ENOSPC: { code: 'ENOSPC' },
+  EDQUOT: { errno: -constants.errno.EDQUOT },
+})) {
+  test(`a full disk makes commits wait, loses nothing, and heals: ${name}`, async (t) => {
+    const disk = new SimpleDisk();
+    const wal = await open(disk, 4096);
+    wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
+    await committed(wal);
+    disk.createError = Object.assign(new Error('no space'), fields);
+    const large = 'x'.repeat(3000);
+    let index = 0;
+    let waiting = 0;
+    const commits = Array.from({ length: 4 }, () => {
+      wal.appendEntries(shard, [entry(++index, 1, large)]);
+      waiting++;
+      return committed(wal).finally(() => waiting--);
+    });
+    await sleep(50);
+    await until('the log reports the full disk', () => wal.isFull);
+    t.true(waiting > 0);
+    disk.createError = undefined;
+    await Promise.all(commits);
+    t.false(wal.isFull);
+    t.is(texts(await open(disk, 4096)).length, 4);
   });
-  await sleep(50);
-  await until('the log reports the full disk', () => wal.isFull);
-  t.true(waiting > 0);
-  disk.createError = undefined;
-  await Promise.all(commits);
-  t.false(wal.isFull);
-  t.is(texts(await open(disk, 4096)).length, 4);
-});
+}
 
 test('releasing entries frees old segments; an idle group does not pin them once it is released', async (t) => {
   const disk = new SimpleDisk();

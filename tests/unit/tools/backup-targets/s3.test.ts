@@ -2,12 +2,14 @@
  * Goal: S3 storage retries transient failures, stops on permanent ones, and accepts only valid S3 responses. Method: a
  * strict server on loopback, whose responses the tests replace, and a clock without backoffs.
  */
+
 import type { ServerResponse } from 'node:http';
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { type Clock, systemClock } from '../../../../src/base/index.js';
 import { openStorage } from '../../../../src/tools/backup-targets/index.js';
 import { kvctl } from '../../../support/kvctl.js';
+import { followsProxySettings } from '../../../support/proxy-settings.js';
 import { errorDocument, S3Server, s3Env } from '../../../support/s3-server.js';
 import { until } from '../../../support/until.js';
 
@@ -270,4 +272,20 @@ test('a URL is not treated as a local path by backups, imports and exports', asy
     t.is(code, 2);
     t.regex(stderr, /is not supported: give a local file/);
   }
+});
+
+test('a 404 without an error code means a missing object only if a listing confirms it', async (t) => {
+  const { files, replace } = await setUp(t);
+  await files.put('a', bytes);
+  for (const verb of ['get', 'delete'] as const) {
+    replace(respond(404), 1);
+    t.is(await files[verb]('b'), undefined);
+    replace(respond(404), 1);
+    await t.throwsAsync(files[verb]('a'), { code: 'UNREACHABLE' });
+  }
+});
+
+test.serial('requests follow the proxy settings of Node.js', async (t) => {
+  const { files } = await setUp(t);
+  t.true(await followsProxySettings(() => files.put('a', bytes)));
 });

@@ -1,5 +1,5 @@
 /**
- * Goal: connections follow the system's resolver, reach a server that begins with TLS, and refuse WebSocket addresses.
+ * Goal: connections follow the system's resolver, reach a server that begins with TLS, and warn of WebSocket addresses.
  * Method: real servers. The resolver is replaced by a table. A nats-server before 2.10.4 has no `handshake_first`, so
  * it gets a TLS proxy in front of it, which behaves the same way.
  */
@@ -158,13 +158,15 @@ test.serial("each address that the system's resolver gives is tried, and the nam
   t.regex(await outcomeAt(`tls://unknown.test:${port}`, { caFile }), /the name does not resolve \(ENOTFOUND\)$/);
 });
 
-test('a WebSocket address is refused by name, without its password', async (t) => {
+test('a WebSocket address is tried over TCP with a warning, and wss:// never in plain text', async (t) => {
   const port = await startServer(t, '');
-  for (const scheme of ['ws', 'wss', 'WSS']) {
-    const servers = [`nats://127.0.0.1:${port}`, `${scheme}://me:secret@127.0.0.1:${port}`];
-    await t.throwsAsync(connectNats({ ...patient, servers }, ['client']), {
-      code: 'CONFIG',
-      message: new RegExp(`^${scheme}://127.0.0.1:${port}: WebSocket addresses .* are not supported`),
-    });
-  }
+  const warnings: string[] = [];
+  const onWarning = ({ message }: Error): void => void warnings.push(message);
+  process.on('warning', onWarning);
+  t.teardown(() => void process.off('warning', onWarning));
+  const bus = await connectNats({ ...patient, servers: [`ws://me:secret@127.0.0.1:${port}`] }, ['client']);
+  await bus.close();
+  for (const scheme of ['wss', 'WSS']) t.regex(await outcomeAt(`${scheme}://127.0.0.1:${port}`, undefined), /TLS/);
+  t.regex(warnings.join(), new RegExp(`ws://127.0.0.1:${port}: WebSocket addresses .* are not supported`));
+  t.notRegex(warnings.join(), /secret/);
 });

@@ -133,7 +133,7 @@ t.test('a bucket follows neither itself, nor its own mirror, nor as a third site
   link.leadTo(oslo.nats.url);
   t.match(await oslo.kvctl(['mirror', 'create', 'loop', '--from', link.url]), { code: 4, stderr: /mirror itself/ });
   const overWebSocket = await oslo.kvctl(['mirror', 'create', 'web', '--from', link.url.replace('nats:', 'ws:')]);
-  t.match(overWebSocket, { code: 2, stderr: /WebSocket addresses/ });
+  t.match(overWebSocket, { code: 4, stderr: /mirror itself/ }, 'the address is tried over TCP');
   t.equal(await codeOf(bucketOf(target, 'loop')), 'NOT_FOUND');
   t.equal((await create(oslo, 'ring', paris)).code, 0);
   t.equal((await create(rome, 'ring', oslo)).code, 0);

@@ -78,7 +78,11 @@ t.test('a backup is taken while money moves', async (t) => {
 
 t.test('a backup restores into a cluster with a different number of nodes and shards', async (t) => {
   const other = await readyCluster(t, { inProcess: true, nodes: 1, shards: 3 });
-  t.match(await kvctl(other, 'backup', 'restore', directory), /^settings: maxMoves=7$/m, 'not zones that it lacks');
+  t.match(
+    await kvctl(other, '-b', 'default', 'backup', 'restore', directory),
+    /^settings: maxMoves=7$/m,
+    'not zones that it lacks',
+  );
   t.match(await kvctl(other, 'cluster', 'settings'), /maxMoves +7/);
   const bank = await scanned(other, 'bank');
   t.equal(bank.length, accounts.length);
@@ -113,6 +117,8 @@ t.test('one bucket, or some of its keys, can be restored into a running cluster'
   await kvctl(cluster, 'del', 'key-7', 'key-8');
   const refused = await cluster.kvctl(['backup', 'restore', directory, 'default']);
   t.equal(refused.code, 4, refused.stderr);
+  const unlimited = await cluster.kvctl(['backup', 'restore', directory, '-b', 'default', '--replace']);
+  t.match(unlimited, { code: 2, stderr: /--bucket does not limit a restore/ });
   const dryRun = ['backup', 'restore', directory, 'default', '--dry-run'];
   t.equal((await cluster.kvctl(dryRun)).code, 4, 'a dry run is refused as the restore is');
   const dry = await cluster.kvctl([...dryRun, '--replace', '-o', 'json']);
@@ -164,10 +170,14 @@ t.test('no kind of backup puts plain text beside an encrypted one unless request
   const [secret, keyFile] = ['secret', 'backup.key'].map((name) => join(cluster.directory, name)) as [string, string];
   writeFileSync(keyFile, 'k'.repeat(32));
   await kvctl(cluster, 'backup', 'create', secret, '--key-file', keyFile);
-  for (const args of [['create', '--full'], ['create', '--consistency', 'one'], ['archive']]) {
+  for (const args of [['create'], ['create', '--consistency', 'one'], ['archive']]) {
     t.match(await cluster.kvctl(['backup', ...args, secret]), { code: 2, stderr: /--plaintext/ }, args.join(' '));
   }
   await kvctl(cluster, 'backup', 'create', secret, '--plaintext');
+  // Beside ordinary backups, --consistency one takes another ordinary one.
+  const full = await cluster.kvctl(['backup', 'create', secret, '--full', '--consistency', 'one', '-o', 'json']);
+  t.match(full, { code: 0, stderr: /taking an ordinary one.*is NOT encrypted/s });
+  t.notMatch(full.stdout, /consistency/);
   const { backups } = JSON.parse(await kvctl(cluster, 'backup', 'ls', secret, '--key-file', keyFile, '-o', 'json'));
-  t.match(backups, [{ state: 'ok' }, { state: 'plaintext' }]);
+  t.match(backups, [{ state: 'ok' }, { state: 'plaintext' }, { state: 'plaintext' }]);
 });

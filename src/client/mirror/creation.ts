@@ -9,6 +9,7 @@ import {
   parseNatsAddress,
   RingraftError,
   supports,
+  warnOnce,
   whyNotNatsAddress,
 } from '../../base/index.js';
 import {
@@ -56,10 +57,10 @@ function checkNoSecret(from: string): void {
   throw new RingraftError('BAD_REQUEST', `--from has a password, which everybody could read: ${instead}`);
 }
 
-/** The nodes would otherwise retry such an address for ever. */
-function checkSupported(from: string): void {
+/** The nodes try such an address over TCP, for ever if its port is one for WebSockets. */
+function warnOfWebSocket(from: string): void {
   const reason = from.split(',').map(whyNotNatsAddress).find(Boolean);
-  if (reason !== undefined) throw new RingraftError('BAD_REQUEST', `--from ${reason}`);
+  if (reason !== undefined) warnOnce(`--from ${reason}`);
 }
 
 async function createNotesBucket({ client, timeoutMs }: MirrorCommandParts): Promise<void> {
@@ -186,7 +187,7 @@ export async function createMirror(
   const { client, timeoutMs } = parts;
   const { name, mirror, merge } = wish;
   checkNoSecret(mirror.from);
-  checkSupported(mirror.from);
+  warnOfWebSocket(mirror.from);
   const { buckets } = await fetchBuckets(client, timeoutMs);
   const known = buckets.find((bucket) => bucket.name === name);
   const source = await checkSource(parts, wish, known);

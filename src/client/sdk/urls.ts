@@ -1,9 +1,9 @@
 /** The URLs that `connect` takes. They may contain a password, so no message quotes them. */
-import { RingraftError } from '../../base/index.js';
+import { RingraftError, whyNotNatsAddress } from '../../base/index.js';
 
 const scheme = /^\s*[a-z]+:\/\//i;
-/** Such a scheme may promise encryption, but would be dialled as plain TCP. `connectNats` refuses WebSockets by name. */
-const otherScheme = /^\s*(?!(?:nats|tls|wss?):)[a-z][a-z\d+.-]*:\/\//i;
+/** Such a scheme may promise encryption, but would be dialled as plain TCP. */
+const otherScheme = /^\s*(?!(?:nats|tls):)[a-z][a-z\d+.-]*:\/\//i;
 const hostAndPort = /^(?:\[[^\]]*\]|[^\s:/?#@]+)(?::\d+)?\/?$/;
 
 const placeIn = (url: string): string =>
@@ -37,6 +37,8 @@ export function serversOfUrls(given: string | URL | readonly unknown[]): string[
       throw new RingraftError('BAD_REQUEST', `${which} is text or a URL, not ${typeof url}`);
     }
     const text = String(url);
+    const unsupported = whyNotNatsAddress(text);
+    if (unsupported !== undefined) throw new RingraftError('CONFIG', unsupported);
     if (otherScheme.test(text))
       throw new RingraftError('BAD_REQUEST', `${which} has a scheme other than nats:// and tls://`);
     if (text.trim() === '' || hostAndPort.test(placeIn(text))) return text;

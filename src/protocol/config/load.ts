@@ -154,15 +154,10 @@ function withAbsolutePaths(nats: ConfigShape['nats'], directory: string): Config
 }
 
 /** This check is not in the schema, whose messages quote the value: an address may contain a password. */
-function addressProblems({ nats, remotes, jetstreamLeafServers = [] }: ConfigShape): readonly Problem[] {
-  const lists = [
-    { path: 'nats.servers', servers: nats.servers },
-    { path: 'jetstreamLeafServers', servers: jetstreamLeafServers },
-    ...Object.entries(remotes).map(([name, { servers }]) => ({ path: `remotes.${name}.servers`, servers })),
-  ];
-  return lists.flatMap(({ path, servers }) =>
-    servers.map(whyNotNatsAddress).flatMap((message, at) => (message ? [{ path: `${path}[${at}]`, message }] : [])),
-  );
+function addressProblems({ jetstreamLeafServers = [] }: ConfigShape): readonly Problem[] {
+  return jetstreamLeafServers
+    .map(whyNotNatsAddress)
+    .flatMap((message, at) => (message ? [{ path: `jetstreamLeafServers[${at}]`, message }] : []));
 }
 
 function build(

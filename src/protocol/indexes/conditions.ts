@@ -143,8 +143,20 @@ const signs: ReadonlyMap<string, (operand: string) => Conditions> = new Map([
  */
 const conditionPattern = /^(.*?)(===?|=>|=<(?=[\d\s-])|<>|!==?|[<>]=?|=)(.*)$/s;
 
-/** Parses a condition such as `points>=100`. An index name alone matches everything in the index. */
-export function parseCondition(text: string): IndexSelection {
+/** Matches what may be a mistyped operator or a forgotten operand, but also a comparison with text such as `>65`, or with empty text. */
+const doubtfulPattern = /^([^\s<>=!]+)(=(?=>|<[\d\s-]|==|=$)|[<>]=?$)(.*)$/s;
+
+/**
+ * Parses a condition such as `points>=100`. An index name alone matches everything in the index. A doubtful condition
+ * is read literally if there is a way to `warn`, and refused otherwise.
+ */
+export function parseCondition(text: string, warn?: (message: string) => void): IndexSelection {
+  const [, name = '', operator = '', literal = ''] = doubtfulPattern.exec(text) ?? [];
+  const literally = signs.get(operator);
+  if (literally !== undefined && warn !== undefined) {
+    warn(`${text} is read as the operator ${operator} and the text ${JSON.stringify(literal)}`);
+    return { index: name, conditions: literally(literal) };
+  }
   const [, before, sign = '', after = ''] = conditionPattern.exec(text) ?? [];
   if (before === undefined) return { index: text, conditions: {} };
   const index = before.trimEnd();

@@ -1,7 +1,7 @@
 /** The expiry dates of everything that one NATS login depends on: its files, and the certificates of its servers. */
 import type { X509Certificate } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
-import { type Clock, type NatsAddress, parseNatsAddress } from '../../base/index.js';
+import { type Clock, hasTlsScheme, type NatsAddress, parseNatsAddress } from '../../base/index.js';
 import { type Credentials, isExpiring } from '../wire/index.js';
 import type { TlsServer } from './bus.js';
 import { type CredentialFiles, CredentialReader, type ExpiryDate } from './credential-files.js';
@@ -35,7 +35,7 @@ function addressesIn(text: string): readonly NatsAddress[] {
 export const tlsServersOf = ({ servers, tls }: NatsLogin): readonly TlsServer[] =>
   servers
     .flatMap(addressesIn)
-    .filter(({ shown }) => tls !== undefined || /^tls:/i.test(shown))
+    .filter(({ shown }) => tls !== undefined || hasTlsScheme({ shown }))
     .map(({ host, port, shown }) => ({ host, port, shown, certificateName: host }));
 
 export class CredentialCheck {

@@ -8,7 +8,7 @@
  *    an application could otherwise make one node send data of its choice to another, with the node's permissions.
  */
 import { randomBytes } from 'node:crypto';
-import { lowest, RingraftError, whyNotNatsAddress } from '../../base/index.js';
+import { lowest, RingraftError, warnOnce, whyNotNatsAddress } from '../../base/index.js';
 import { isInternalSubject } from '../wire/index.js';
 import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions, TlsServer } from './bus.js';
 import { NatsLane } from './nats-lane.js';
@@ -181,7 +181,7 @@ class NatsBus implements Bus {
 
 /**
  * Connects to NATS, with one connection per lane. Rejects with UNREACHABLE if no server accepts the connection in time,
- * DENIED if one refuses the login, CONFIG for a WebSocket address, and BAD_REQUEST for an unknown option.
+ * DENIED if one refuses the login, and BAD_REQUEST for an unknown option.
  *
  * After a later interruption the bus reconnects indefinitely. It reports the interruption to `onConnectionChange`, and
  * the reasons why it lasts to `onError`. `onPayload` is called with the size of every message sent or received.
@@ -194,8 +194,9 @@ export async function connectNats(
   const wrong = wrongNatsOption(options);
   if (wrong !== undefined) throw wrong;
   if (options.servers.length === 0) throw new RingraftError('CONFIG', 'no NATS server was named');
-  const unsupported = options.servers.map(whyNotNatsAddress).find((reason) => reason !== undefined);
-  if (unsupported !== undefined) throw new RingraftError('CONFIG', unsupported);
+  for (const reason of options.servers.map(whyNotNatsAddress)) {
+    if (reason !== undefined) warnOnce(`${reason}. This address is tried over TCP`);
+  }
   const bus = new NatsBus(options, wanted, onPayload);
   await bus.open();
   return bus;

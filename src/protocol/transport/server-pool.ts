@@ -4,12 +4,12 @@
  * Invariant: discovery never removes a configured server.
  */
 import { isIP } from 'node:net';
-import { type NatsAddress, parseNatsAddress } from '../../base/index.js';
+import { hasTlsScheme, type NatsAddress, parseNatsAddress } from '../../base/index.js';
 
 export type PooledServer = NatsAddress & {
   /** The name that the server's certificate must have. */
   readonly certificateName: string;
-  /** The address has the scheme `tls://`. Falling back to plain text would expose the password. */
+  /** The address has the scheme `tls://` or `wss://`. Falling back to plain text would expose the password. */
   readonly wantsTls: boolean;
   readonly wasNamed: boolean;
 };
@@ -31,7 +31,7 @@ export class ServerPool {
     const servers = named.map(parseNatsAddress).map((server) => ({
       ...server,
       certificateName: server.host,
-      wantsTls: /^tls:/i.test(server.shown),
+      wantsTls: hasTlsScheme(server),
       wasNamed: true,
     }));
     this.servers = shuffled(servers, random);

@@ -13,7 +13,12 @@ export type PlaintextParts = {
    * storage class.
    */
   readonly isFull?: boolean;
+  /** If given, it is called instead of a refusal for a full backup, and if only old backups are encrypted. */
+  readonly warnOfPlaintext?: (message: string) => void;
 };
+
+/** After this many unencrypted backups in a row, encryption counts as given up, as it did in release 0.2. */
+const recentBackups = 8;
 
 const advice = 'give --key-file, or --plaintext to put an unencrypted backup beside it';
 
@@ -36,11 +41,17 @@ export async function refusePlaintext({
   store,
   allowsPlaintext = false,
   isFull = false,
+  warnOfPlaintext,
 }: PlaintextParts): Promise<void> {
   if (allowsPlaintext || store.isEncrypted === true) return;
   const catalog = await Catalog.open(store);
   const known = await inOrder(catalog.ids, (id) => catalog.entry(id));
   const encrypted = known.findLast(({ fault }) => fault?.kind === 'encrypted');
-  if (encrypted !== undefined) throw new RingraftError('CONFIG', `backup ${encrypted.id} is encrypted: ${advice}`);
+  if (encrypted !== undefined) {
+    const isDeliberate = isFull || !known.slice(-recentBackups).includes(encrypted);
+    if (!isDeliberate || warnOfPlaintext === undefined)
+      throw new RingraftError('CONFIG', `backup ${encrypted.id} is encrypted: ${advice}`);
+    warnOfPlaintext(`this backup is NOT encrypted, although backup ${encrypted.id} is: ${advice}`);
+  }
   if (!isFull) refuseUnread(known);
 }

@@ -23,7 +23,7 @@ import { hintFor, inOwnTerms } from './frame/habits.js';
 import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
 import { hideOperands, placeOfCommand, restoreIn, restoreOperand, restoreOperands } from './frame/operands.js';
 import { refuseUnclearVariables, withSpelledSwitches } from './frame/switches.js';
-import { refuseLostValues, typedOptions } from './frame/typed-options.js';
+import { overriddenSelectors, refuseLostValues, typedOptions } from './frame/typed-options.js';
 import { refuseUnknown } from './frame/unknown-command.js';
 import {
   type Argv,
@@ -154,6 +154,8 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     refuseLostValues(parser, typed, raw);
     const typedNames = typed.map(({ name }) => name);
     const context = new Context(io, { ...(args as unknown as GlobalArguments), typedNames }, dependencies);
+    for (const name of overriddenSelectors(typed))
+      context.warn(`--${name} is given more than once: only the last value is used`);
     try {
       exitCode = (await command.run(context, args)) ?? exitCodes.ok;
     } finally {

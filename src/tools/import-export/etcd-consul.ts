@@ -1,5 +1,5 @@
 /** Readers for the JSON exports of etcd and Consul. */
-import { messageOf, unknownName } from '../../base/index.js';
+import { messageOf } from '../../base/index.js';
 import { counted, decodeText, formatCount } from '../../base/text/index.js';
 import { utf8Of } from './fields.js';
 import { consulFields, etcdFields } from './json-kind.js';
@@ -22,15 +22,31 @@ function fromBase64(value: unknown, what: string, line: number): Buffer {
   }
 }
 
+const maxShownFields = 10;
+const maxShownNameLength = 40;
+
+/** Returns a function that reports each field beyond the `known` ones once. */
+function otherFields(known: readonly string[], note: Reports['note']): (name: string) => void {
+  const reported = new Set<string>();
+  return (name) => {
+    if (known.includes(name) || reported.has(name) || reported.size > maxShownFields) return;
+    reported.add(name);
+    note(
+      reported.size > maxShownFields
+        ? 'further fields are not kept'
+        : `the field ${JSON.stringify(name.slice(0, maxShownNameLength))} is not kept`,
+    );
+  };
+}
+
 const pairIn = (
   piece: JsonPiece,
-  known: readonly string[],
+  onField: (name: string) => void,
   from: (fields: Fields) => readonly [Buffer, Buffer],
 ): Parsed =>
   recordIn(piece, (row) => {
     const { fields, line } = row;
-    const unknown = Object.keys(fields).find((name) => !known.includes(name));
-    if (unknown !== undefined) throw atLine(line, unknownName('field', unknown, known));
+    for (const name of Object.keys(fields)) onField(name);
     const [key, value] = from(fields);
     if (key.length === 0) throw atLine(line, 'there is no key');
     return { key, value, line, source: row.asJson() };
@@ -42,9 +58,13 @@ const pairIn = (
  */
 export async function* readEtcd(json: JsonReader, { note }: Reports): AsyncGenerator<Parsed> {
   let [read, leased, count] = [0, 0, 0];
-  for await (const [name, , line] of membersOf(json)) {
-    if (!etcdFields.response.includes(name))
-      throw atLine(line, `not etcd's: ${unknownName('field', name, etcdFields.response)}`);
+  const onMember = otherFields(etcdFields.response, note);
+  const onField = otherFields(etcdFields.pair, note);
+  let [isResponse, hasMembers] = [false, false];
+  for await (const [name] of membersOf(json)) {
+    hasMembers = true;
+    isResponse ||= etcdFields.response.includes(name);
+    onMember(name);
     if (name !== 'kvs') {
       const piece = await json.value();
       if (name === 'count') count = Number(piece.text.replaceAll('"', ''));
@@ -53,7 +73,7 @@ export async function* readEtcd(json: JsonReader, { note }: Reports): AsyncGener
     for await (const piece of elementsOf(json)) {
       read++;
       const leasedBefore = leased;
-      const pair = pairIn(piece, etcdFields.pair, (fields) => {
+      const pair = pairIn(piece, onField, (fields) => {
         const both = [
           fromBase64(fields.key, 'key', piece.line),
           fromBase64(fields.value, 'value', piece.line),
@@ -64,6 +84,7 @@ export async function* readEtcd(json: JsonReader, { note }: Reports): AsyncGener
       if (leased === leasedBefore) yield pair;
     }
   }
+  if (hasMembers && !isResponse) throw atLine(json.line, "not etcd's: the object has neither header nor kvs");
   if (leased > 0)
     note(`left out ${counted(leased, 'key')} on a lease in etcd: the file does not say when a lease ends`);
   if (count > read) note(`etcd had ${counted(count, 'key')}, and the file holds ${formatCount(read)} of them`);
@@ -72,18 +93,20 @@ export async function* readEtcd(json: JsonReader, { note }: Reports): AsyncGener
 
 /** Reads the output of `consul kv export`, or a response of Consul's HTTP API, whose field names are capitalized. */
 export async function* readConsul(json: JsonReader, { note }: Reports): AsyncGenerator<Parsed> {
-  let [flagged, scoped] = [0, 0];
+  const onField = otherFields(consulFields, note);
+  let [flagged, scoped, empty] = [0, 0, 0];
   for await (const piece of elementsOf(json)) {
-    yield pairIn(piece, consulFields, (fields) => {
+    yield pairIn(piece, onField, (fields) => {
       const key = fields.key ?? fields.Key;
       if (typeof key !== 'string') throw atLine(piece.line, 'there is no key');
-      if (!('value' in fields || 'Value' in fields)) throw atLine(piece.line, 'there is no value');
+      if (!('value' in fields || 'Value' in fields)) empty++;
       if (Number(fields.flags ?? fields.Flags ?? 0) !== 0) flagged++;
       const scopes = [fields.namespace, fields.Namespace, fields.partition, fields.Partition];
       if (scopes.some((scope) => Boolean(scope) && scope !== 'default')) scoped++;
       return [utf8Of(key, 'key', piece.line), fromBase64(fields.value ?? fields.Value, 'value', piece.line)];
     });
   }
+  if (empty > 0) note(`stored empty: ${counted(empty, 'key')} without a value`);
   if (flagged > 0) note(`${counted(flagged, 'key')} had flags in Consul, which are not kept`);
   if (scoped > 0) note(`${counted(scoped, 'key')} had a namespace or partition in Consul, which is not kept`);
   await expectEnd(json);

@@ -17,7 +17,7 @@ export type Row = {
   readonly fields: Readonly<Record<string, unknown>>;
   /** Returns the source text of a field whose value is not a string. */
   readonly textOf: (name: string) => string;
-  /** Fields that the row has more than once. `fields` holds only their last values. */
+  /** Fields that the row has with different values. `fields` holds only their last values. */
   readonly repeated?: readonly string[] | undefined;
   /** Returns the object nested in a field as a row, or undefined if the field holds no object. */
   readonly inner?: (name: string) => Row | undefined;
@@ -106,10 +106,10 @@ function ownRows(options: ColumnOptions): RowReader {
   };
   return (row) => {
     const found: Found = {};
-    if (row.repeated !== undefined) throw atLine(row.line, `there are two fields ${row.repeated[0]}`);
     for (const written of Object.keys(row.fields)) {
       const name = nameOf(written, row);
       if (unused.includes(name)) continue;
+      if (row.repeated?.includes(written)) throw atLine(row.line, `there are two fields ${written}`);
       const value = row.fields[written];
       // A null `value` is kept, because null is a valid JSON value.
       if (value === undefined || (value === null && name !== 'value')) continue;

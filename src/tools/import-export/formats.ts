@@ -1,14 +1,18 @@
 /** Detects the format of an input file and opens the matching reader. */
+
+import { createReadStream } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { RingraftError } from '../../base/index.js';
+import { isDescriptor } from './existing-file.js';
 import { namedFormat } from './file-name.js';
 import { encodingOf, isWebPage, textOf, unpacked } from './input.js';
-import { type JsonOptions, openJson, refuseColumns } from './json-formats.js';
+import { type JsonOptions, noteUnusedColumns, openJson } from './json-formats.js';
 import type { Opened } from './record.js';
 import { refuseAppendOnlyPath } from './redis-append-only.js';
 import { isRedisFile, readRedis } from './redis-file.js';
 import { refuseToOverwrite } from './redis-left-out.js';
 import type { TableOptions } from './table-layout.js';
-import { openTable } from './table-records.js';
+import { openTable, type Rereading } from './table-records.js';
 
 export const importFormats = ['ndjson', 'csv', 'tsv', 'json', 'map', 'etcd', 'consul', 'redis'] as const;
 export type ImportFormat = (typeof importFormats)[number];
@@ -43,12 +47,25 @@ function refuseFlag(flag: string | undefined, meantFor: string, what: string): v
 const rowsFlagIn = ({ rows }: JsonOptions): string | undefined => (rows === undefined ? undefined : '--rows');
 
 /**
- * Refuses the table, JSON and column options for a source that defines its own keys and values, such as a Redis dump.
+ * Refuses the table and JSON options for a source that defines its own keys and values, such as a Redis dump.
  */
 export function refuseTextOptions(what: string, options: ImportOptions): void {
   refuseFlag(tableFlagIn(options), 'tables', what);
   refuseFlag(rowsFlagIn(options), 'JSON', what);
-  refuseColumns(what, options);
+  noteUnusedColumns(what, options);
+}
+
+async function rereader(path: string | undefined, encoding: string): Promise<Rereading['reread']> {
+  if (path === undefined || path === '-' || isDescriptor(path) || !(await stat(path).catch(() => undefined))?.isFile())
+    return undefined;
+  return async function* () {
+    const input = createReadStream(path);
+    try {
+      yield* textOf((await unpacked(input)).all, encoding);
+    } finally {
+      input.destroy();
+    }
+  };
 }
 
 /** Reads only enough of the input to detect its format. The records are read lazily. */
@@ -71,7 +88,8 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
     const hint = 'if it was downloaded, that is an error page or the page about the file, and not the raw file';
     throw new RingraftError('BAD_REQUEST', `the file is an HTML page or XML: ${hint}`);
   }
-  const opened = await openText(textOf(all, encoding), start, format, options);
+  const reread = await rereader(options.path, encoding);
+  const opened = await openText(textOf(all, encoding), start, format, { ...options, reread });
   if (encoding === 'utf-8') return opened;
   // The rejects file is written in UTF-8. It starts with a byte-order mark, which overrides --encoding, so that the
   // file can be imported with the same options.
@@ -84,7 +102,7 @@ async function openText(
   text: AsyncIterable<string>,
   start: string,
   asked: Exclude<ImportFormat, 'redis'> | undefined,
-  options: ImportOptions,
+  options: ImportOptions & Rereading,
 ): Promise<Opened> {
   const format = asked ?? namedFormat(options.path);
   const tableFlag = tableFlagIn(options);

@@ -1,5 +1,4 @@
 /** Chooses the reader for a JSON file. */
-import { RingraftError } from '../../base/index.js';
 import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
 import { type ColumnOptions, namesOwnColumns, rowReader } from './fields.js';
 import {
@@ -29,13 +28,9 @@ const wrappedFrame = (path: Path): Frame => ({
   closing: `]${'}'.repeat(path.length)}\n`,
 });
 
-/** Refuses `--key` and `--value` for a format that has fixed key and value fields. */
-export function refuseColumns(
-  what: string,
-  { key = 'key', value = 'value' }: Pick<ColumnOptions, 'key' | 'value'>,
-): void {
-  if (key.toLowerCase() === 'key' && value.toLowerCase() === 'value') return;
-  throw new RingraftError('BAD_REQUEST', `--key and --value name columns, and ${what} has none`);
+/** Reports `--key` and `--value` for a format that has fixed key and value fields. */
+export function noteUnusedColumns(what: string, { key = 'key', value = 'value', note }: JsonOptions): void {
+  if (!namesOwnColumns({ key, value })) note(`--key and --value have no effect: ${what} has no columns`);
 }
 
 /**
@@ -103,16 +98,12 @@ export function openJson(
     case 'list':
       return opened('a list in JSON', readList(json, rowReader(options)), rowsFrame);
     case 'consul':
-      refuseColumns('an export of Consul', options);
+      noteUnusedColumns('an export of Consul', options);
       return opened('an export of Consul', readConsul(json, options), listFrame);
     case 'etcd':
-      refuseColumns('an answer of etcd', options);
-      if (format === 'etcd' || !hasKeysOnly(head))
-        return opened('an answer of etcd', readEtcd(json, options), etcdFrame);
-      throw new RingraftError(
-        'BAD_REQUEST',
-        'the keys have no values, as after --keys-only; --format etcd stores them empty',
-      );
+      noteUnusedColumns('an answer of etcd', options);
+      if (hasKeysOnly(head)) options.note('the first keys have no values, as after --keys-only: they are stored empty');
+      return opened('an answer of etcd', readEtcd(json, options), etcdFrame);
     case 'wrapped': {
       const [path = [], rival] = kind.paths;
       if (rival !== undefined) throw twoLists(1, [path, rival]);

@@ -15,7 +15,8 @@ export type JsonKind =
 export type Path = readonly string[];
 
 const plain = (name: string): string => name.trim().toLowerCase();
-const isCount = (text: string): boolean => /^"?\d*"?$/.test(text);
+/** Ids may be hexadecimal. */
+const isCount = (text: string): boolean => /^"?(0x)?[\da-f]*"?$/.test(text);
 const hasOnly = (members: readonly Member[], known: readonly string[]): boolean =>
   members.every(([name]) => known.includes(name));
 const memberOf = (members: readonly Member[], wanted: string): string | undefined =>
@@ -51,8 +52,7 @@ const isPlainWord = (written: string): boolean =>
 function isConsul(text: string): boolean {
   const entries = elementsIn(text).map(membersIn);
   const fits = ([name, value]: Member): boolean => {
-    if (!consulFields.includes(name)) return false;
-    if (plain(name) === 'flags') return /^\d*$/.test(value);
+    if (plain(name) === 'flags') return /^"?\d*"?$/.test(value);
     return plain(name) !== 'value' || 'null'.startsWith(value) || isBase64(value);
   };
   const names = (entries[0] ?? []).map(([name]) => plain(name));
@@ -70,6 +70,9 @@ function isEtcd(members: readonly Member[]): boolean {
   const pairs = elementsIn(kvs ?? '').map(membersIn);
   const isHeader =
     header.length > 0 && hasOnly(header, etcdFields.header) && header.every(([, value]) => isCount(value));
+  // A script may have added fields to a response.
+  if (memberOf(header, 'cluster_id') !== undefined && memberOf(pairs[0] ?? [], 'create_revision') !== undefined)
+    return true;
   if (!isHeader || !hasOnly(members, etcdFields.response)) return false;
   if (kvs === undefined) return memberOf(header, 'cluster_id') !== undefined;
   const [first] = pairs;
@@ -157,7 +160,7 @@ export function jsonKindOf(head: string, keyColumn: string | undefined): JsonKin
   const paths = pathsOfRows(members, keyColumn);
   // This is NDJSON in which only the first line lacks its key.
   if (paths.length > 0 && !goesOn && others.some((line) => line.startsWith('{') && isRow(line, keyColumn))) return rows;
-  if (paths.length > 0 && (keyColumn !== undefined || !isMapWithList(members, paths)))
+  if (paths.length > 0 && (keyColumn !== undefined || (paths.length === 1 && !isMapWithList(members, paths))))
     return { type: 'wrapped', paths };
   if (hasOwnField || (!goesOn && others.some((line) => line.trim() !== ''))) return rows;
   const lists = members.filter(([, value]) => /^\[\s*[{\]]/.test(value));

@@ -40,8 +40,7 @@ class JsonRow implements Row {
     const members = membersIn(piece.text);
     this.raw = new Map(members);
     if (this.raw.size === members.length) return;
-    const seen = new Set<string>();
-    this.repeated = members.map(([name]) => name).filter((name) => seen.has(name) || !seen.add(name));
+    this.repeated = members.filter(([name, text]) => text !== this.raw?.get(name)).map(([name]) => name);
   }
 
   inner(name: string): Row | undefined {

@@ -1,5 +1,5 @@
 /** Filters the records of an import (`--from-line`, `--prefix`, `--add-prefix`), and detects a truncated export. */
-import { emptyBytes, RingraftError } from '../../base/index.js';
+import { RingraftError } from '../../base/index.js';
 import { counted, formatCount } from '../../base/text/index.js';
 import type { Account } from './account.js';
 import { type Groups, type ImportedRecord, isBad, type Parsed } from './record.js';
@@ -10,6 +10,8 @@ export type Choice = {
   readonly prefix: Buffer | undefined;
   /** A prefix to prepend to each key. */
   readonly addPrefix: Buffer | undefined;
+  /** Whether invalid records go to a rejects file. An empty key then goes there, instead of counting as outside `prefix`. */
+  readonly skipsErrors: boolean;
 };
 
 export const leftOutReasons = { fromLine: 'before --from-line', prefix: 'outside --prefix' } as const;
@@ -17,17 +19,18 @@ export const leftOutReasons = { fromLine: 'before --from-line', prefix: 'outside
 const hasKey = (record: Parsed): record is ImportedRecord => !isBad(record) && record.key.length > 0;
 
 /**
- * Counts every record as read, and drops those that the options exclude. A record without a key passes the prefix
- * options unchanged, so that the importer refuses it.
+ * Counts every record as read, and drops those that the options exclude. An empty key is not given the added
+ * prefix, so that the importer refuses it.
  */
 export async function* chosen(
   groups: Groups,
-  { fromLine, prefix, addPrefix }: Choice,
+  { fromLine, prefix, addPrefix, skipsErrors }: Choice,
   account: Account,
 ): AsyncGenerator<readonly Parsed[]> {
   const isAsked = (record: Parsed): boolean => {
-    const { key = emptyBytes } = record;
-    const isOutside = key.length > 0 && prefix !== undefined && !key.subarray(0, prefix.length).equals(prefix);
+    const { key } = record;
+    const isFiltered = key !== undefined && (key.length > 0 || !skipsErrors);
+    const isOutside = isFiltered && prefix !== undefined && !key.subarray(0, prefix.length).equals(prefix);
     if (record.line < fromLine) account.leaveOut(leftOutReasons.fromLine, 1);
     else if (isOutside) account.leaveOut(leftOutReasons.prefix, 1);
     else return true;

@@ -4,7 +4,7 @@
  * Invariant: every non-blank line below the header belongs to one record, good or bad, or is counted as a comment, a
  * repeated header or a line of empty cells.
  */
-import type { RingraftError } from '../../base/index.js';
+import { isRingraftError, type RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
 import type { ColumnOptions } from './fields.js';
 import { isWebPage, isWholeWebPage } from './input.js';
@@ -24,7 +24,10 @@ import {
 } from './table-rows.js';
 import { TextWindow } from './text-window.js';
 
-type Options = TableOptions & ColumnOptions & Reports;
+/** `reread` returns the text from its start again. A pipe has none. */
+export type Rereading = { readonly reread?: (() => AsyncIterable<string>) | undefined };
+
+type Options = TableOptions & ColumnOptions & Reports & Rereading;
 
 /**
  * The length of text that is searched for evidence of quoting at a time. `evidenceLookAheadLength` is greater, because
@@ -75,6 +78,7 @@ class TableReader {
   private doubtfulLine: number | undefined;
   /** The quoting styles that all rows so far follow. */
   private styles: readonly Style[];
+  private hasLateQuoting = false;
   private escapedRows = 0;
   private shortRows = 0;
   private emptyRows = 0;
@@ -120,7 +124,7 @@ class TableReader {
         if (readsOn || group.length >= maxGroupRows) yield group.splice(0);
         if (row === undefined && window.length <= maxWindowLength) await window.extend();
         else if (row === undefined || row.fault !== undefined) group.push(await this.badRow(row));
-        else if (readsOn) await this.examineQuoting();
+        else if (readsOn) yield* this.examineQuoting();
         else this.take(row, group);
       }
     } catch (error) {
@@ -191,7 +195,7 @@ class TableReader {
     return !this.isDecided && window.line > this.examinedLine && window.text.slice(window.at, row.end).includes('"');
   }
 
-  private async examineQuoting(): Promise<void> {
+  private async *examineQuoting(): AsyncGenerator<readonly Parsed[]> {
     const { window } = this;
     await window.lookAhead(evidenceLookAheadLength);
     const { csv, none, lines } = quotingEvidence(
@@ -202,17 +206,40 @@ class TableReader {
       this.styles,
     );
     this.examinedLine = window.line + lines - 1;
-    this.isDecided = csv + none > 0;
-    if (csv <= none) {
+    const isFirstDoubt = csv + none === 0 && this.doubtfulLine === undefined;
+    const isQuoted = csv > none || (isFirstDoubt && (yield* this.showsQuotingLater()));
+    this.isDecided = isQuoted || none > 0;
+    if (!isQuoted) {
       if (csv > 0 || none === 0) this.doubtfulLine ??= window.line;
       return;
     }
     if (this.doubtfulLine !== undefined) {
+      this.hasLateQuoting = true;
       const earlier = `those from line ${this.doubtfulLine} on were stored as text`;
       const fix = 'import the whole file again with --quoting csv, or go on with --quoting none';
       throw atLine(window.line, `from here on quotation marks enclose cells, but ${earlier}: ${fix}`);
     }
     this.dialect = { ...this.dialect, quoting: 'csv' };
+  }
+
+  /** Reads the file a second time, until its quoting is decided. The empty groups let the caller notice Ctrl-C. */
+  private async *showsQuotingLater(): AsyncGenerator<readonly Parsed[], boolean> {
+    const text = this.options.reread?.();
+    if (text === undefined) return false;
+    const options = { ...this.options, reread: undefined, note: () => {}, onLeftOut: () => {} };
+    const window = new TextWindow(text);
+    await readLayout(window, options);
+    const ahead = new TableReader(window, this.layout, options);
+    try {
+      for await (const _ of ahead.records()) {
+        if (ahead.isDecided) break;
+        yield [];
+      }
+    } catch (error) {
+      // The second reader fails where the quoting shows. Any other fault of the input stops this reader too, at its line.
+      if (!isRingraftError(error)) throw error;
+    }
+    return ahead.hasLateQuoting;
   }
 
   /** Consumes a malformed row. `row` is undefined if it did not end within the maximum record length. */

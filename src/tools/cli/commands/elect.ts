@@ -2,7 +2,6 @@
  * kvctl elect: leader election. Campaigns with a value that other clients can read, or prints the current leader's
  * value.
  */
-import { RingraftError } from '../../../base/index.js';
 import { leaderKey, elect as stand } from '../../../client/locks/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, optionalText, text } from '../frame/command.js';
@@ -27,12 +26,8 @@ export const elect: Command = {
     const name = text(args, 'name');
     const value = optionalText(args, 'value');
     if (value === undefined) {
-      const ignored = ['ttl', 'wait'].find((option) => context.isTyped(option));
-      if (ignored !== undefined) {
-        throw new RingraftError(
-          'BAD_REQUEST',
-          `--${ignored} is for a candidate: give a value, or leave it out to see the leader`,
-        );
+      for (const ignored of ['ttl', 'wait'].filter((option) => context.isTyped(option))) {
+        context.warn(`--${ignored} is for a candidate, and has no effect without a value`);
       }
       const client = await context.connectKeys();
       const key = Buffer.from(leaderKey(name));

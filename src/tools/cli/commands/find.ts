@@ -13,8 +13,9 @@ import { itemPrinter } from '../parts/scan-output.js';
 import { advisedRead } from '../parts/without-majority.js';
 
 /** Parses the conditions. All must refer to the same index, because the results come in that index's order. */
-function whereOf(args: Arguments): { readonly where: Where; readonly asked: IndexSelection } {
-  const [first, ...others] = texts(args, 'conditions').map(parseCondition) as [IndexSelection, ...IndexSelection[]];
+function whereOf(context: Context, args: Arguments): { readonly where: Where; readonly asked: IndexSelection } {
+  const parsed = texts(args, 'conditions').map((text) => parseCondition(text, (message) => context.warn(message)));
+  const [first, ...others] = parsed as [IndexSelection, ...IndexSelection[]];
   const other = others.find(({ index }) => index !== first.index);
   if (other !== undefined) {
     const message = `one index answers: ask for ${first.index} or for ${other.index}, and filter what comes`;
@@ -77,11 +78,11 @@ export const find: Command = advisedRead({
       .example('$0 find -b scores points --reverse --rank anna', 'the number of players ahead of anna'),
   typedOnly: ['after', 'count', 'prefix', 'rank'],
   async run(context, args) {
-    const { where, asked } = whereOf(args);
+    const { where, asked } = whereOf(context, args);
     const options = optionsOf(context, args);
     const rankOf = optionalText(args, 'rank');
     if (flag(args, 'count') && rankOf !== undefined) {
-      throw new RingraftError('BAD_REQUEST', '--count prints one number, and takes no --rank');
+      context.warn('--rank has no effect with --count');
     }
     const client = await context.connectKeys();
     if (flag(args, 'count')) return printCount(context, await client.findCount(context.args.bucket, where, options));

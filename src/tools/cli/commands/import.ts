@@ -190,6 +190,7 @@ async function importAll(
     fromLine: fromLineIn(args),
     prefix: optionalKey(context, args, 'prefix'),
     addPrefix: optionalKey(context, args, 'addPrefix'),
+    skipsErrors: args.skipErrors !== undefined,
   };
   const asidePath = optionalText(args, 'skipErrors');
   const aside =

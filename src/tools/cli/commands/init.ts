@@ -188,7 +188,7 @@ async function report(context: Context, secured: Secured, { hint, next, notes }:
 
 /** `--refresh` cannot be combined with other changes. It need not be, because they rewrite all permissions anyway. */
 async function refresh(context: Context, args: Arguments, directory: string): Promise<void> {
-  const other = ['app', 'host', 'port', 'nodes', 'jetstreamDomain', 'jetstreamDefault', 'force', ...changes].find(
+  const other = ['app', 'host', 'port', 'nodes', 'jetstreamDefault', 'force', ...changes].find(
     (name) => args[name] !== undefined,
   );
   if (other !== undefined) {
@@ -197,6 +197,7 @@ async function refresh(context: Context, args: Arguments, directory: string): Pr
       `--refresh updates rights and changes nothing else: leave out --${inKebabCase(other)}`,
     );
   }
+  if (args.jetstreamDomain !== undefined) context.warn('--jetstream-domain has no effect with --refresh');
   await reportRefreshed(context, refreshSecureDirectory(directory));
 }
 

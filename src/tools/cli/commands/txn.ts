@@ -79,12 +79,13 @@ export const txn: Command = {
       ),
   async run(context, args) {
     const text = decodedText(await bytesOf(context, optionalText(args, 'file')));
-    const read = { key: (given: string) => context.key(given), value: (given: string) => context.value(given) };
+    const warn = (message: string): void => context.warn(message);
+    const read = { warn, key: (given: string) => context.key(given), value: (given: string) => context.value(given) };
     const isJson = /^\s*\{/.test(text);
-    const asked = isJson ? transactionInJson(text) : { request: transactionIn(text, read), requestId: undefined };
+    const asked = isJson ? transactionInJson(text, warn) : { request: transactionIn(text, read), requestId: undefined };
     const requestId = optionalText(args, 'requestId') ?? asked.requestId;
     if (asked.requestId !== undefined && asked.requestId !== requestId) {
-      throw new RingraftError('BAD_REQUEST', '--request-id and the requestId of the JSON differ: give one of them');
+      warn('--request-id overrides the requestId of the JSON');
     }
     const client = await context.connectKeys();
     const { request } = asked;

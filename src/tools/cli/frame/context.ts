@@ -111,7 +111,11 @@ export class Context {
    * every command.
    */
   warnOfBucketOption(): void {
-    if (this.isTyped('bucket')) this.io.err.write('kvctl: --bucket has no effect: this command is about all buckets\n');
+    if (this.isTyped('bucket')) this.warn('--bucket has no effect: this command is about all buckets');
+  }
+
+  warn(message: string): void {
+    this.io.err.write(`kvctl: ${message}\n`);
   }
 
   get timeoutMs(): number {

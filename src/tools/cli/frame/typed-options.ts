@@ -1,4 +1,4 @@
-/** Finds the value-taking options on the command line, and rejects those whose value yargs would silently drop. */
+/** Finds the value-taking options on the command line, and reports those whose value yargs would silently drop. */
 import { type Arguments, texts } from './command.js';
 import { UsageError } from './failure.js';
 import { type Argv, inKebabCase, optionWithText, positionalsOf } from './yargs.js';
@@ -7,11 +7,11 @@ import { type Argv, inKebabCase, optionWithText, positionalsOf } from './yargs.j
 export type TypedOption = { readonly name: string; readonly value: string | undefined };
 
 /**
- * Options that select what a command acts on. A user who gives two values expects both to apply, but only one could, so
- * that is an error. For all other options the last value overrides earlier ones, such as those of a shell alias.
+ * Options that select what a command acts on. As for all options, the last value overrides earlier ones, such as those
+ * of a shell alias. But a user who gives two of these may expect both to apply.
  */
 const selectors = [
-  ...['prefix', 'filter', 'key', 'value', 'field', 'lease', 'revision', 'rank', 'from-file', 'exec'],
+  ...['prefix', 'key', 'value', 'field', 'lease', 'revision', 'rank', 'from-file', 'exec'],
   ...['from', 'to', 'at', 'as', 'id', 'source', 'from-nats-kv', 'redis-database', 'zones'],
 ];
 
@@ -32,6 +32,12 @@ export function typedOptions(parser: Argv, words: readonly string[]): readonly T
   });
 }
 
+const hasSeveralValues = (typed: readonly TypedOption[], option: string): boolean =>
+  new Set(typed.filter(({ name }) => name === option).map(({ value }) => value)).size > 1;
+
+export const overriddenSelectors = (typed: readonly TypedOption[]): readonly string[] =>
+  selectors.filter((name) => hasSeveralValues(typed, name));
+
 /** Throws a UsageError that names the option whose value would be lost. */
 export function refuseLostValues(parser: Argv, typed: readonly TypedOption[], args: Arguments): void {
   const positionals = positionalsOf(parser);
@@ -45,7 +51,7 @@ export function refuseLostValues(parser: Argv, typed: readonly TypedOption[], ar
       const isTaken = args[name] === value || (Array.isArray(args[name]) && texts(args, name).includes(value));
       if (!isTaken)
         throw new UsageError(`--${name} is no option of this command: give ${JSON.stringify(value)} as an argument`);
-    } else if (selectors.includes(name) && typed.some((other) => other.name === name && other.value !== value)) {
+    } else if (name === 'filter' && hasSeveralValues(typed, name)) {
       throw new UsageError(`--${name} is given more than once, and takes one value`);
     }
   }

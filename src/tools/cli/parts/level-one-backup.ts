@@ -36,16 +36,20 @@ export function placeBeside(directory: string): string {
   return /^[\w@%+=:,./-]+$/.test(place) ? `${place}-salvage` : `'${place.replaceAll("'", "'\\''")}-salvage'`;
 }
 
+/** Returns why the directory cannot take a backup at level one, or undefined if it can. */
+export async function levelOneConflict(context: Context, args: Arguments): Promise<RingraftError | undefined> {
+  if (!(await hasOrdinaryBackups(storageIn(context, args)))) return undefined;
+  const directory = text(args, 'directory');
+  const why = `${directory} holds ordinary backups, and a restore would prefer this one, which is not of one moment`;
+  const command = `kvctl backup create --consistency one ${placeBeside(directory)}`;
+  return new RingraftError('CONFLICT', `${why}. Give it a directory of its own, with your other options: ${command}`);
+}
+
 export async function createAtLevelOne(context: Context, args: Arguments, rate: number | undefined): Promise<number> {
   const { io, clock, signal, cluster } = context;
   const directory = text(args, 'directory');
   const store = storageIn({ io }, args);
   await refusePlaintext({ store, allowsPlaintext: allowsPlaintext(args) });
-  if (await hasOrdinaryBackups(store)) {
-    const why = `${directory} holds ordinary backups, and a restore would prefer this one, which is not of one moment`;
-    const command = `kvctl backup create --consistency one ${placeBeside(directory)}`;
-    throw new RingraftError('CONFLICT', `${why}. Give it a directory of its own, with your other options: ${command}`);
-  }
   const survivors = await findSurvivors(context, args);
   const client = await context.connect();
   const tokens = rate === undefined ? undefined : new TokenBucket(clock, rate);

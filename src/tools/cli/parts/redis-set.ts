@@ -41,6 +41,22 @@ const firstOptionIn = (words: readonly string[]): number =>
     return at % 2 === 0 && isOption(word) && !isKeyWithValue;
   });
 
+/** Whether the words have the form of Redis' options, even if an argument is invalid, as in `ex 1h`. */
+function isOptionList(words: readonly string[]): boolean {
+  for (let at = 0; at < words.length; at++) {
+    const name = words[at]?.toUpperCase() ?? '';
+    if (!isOption(name) || (expiries.has(name) && !/^-?\d/.test(words[++at] ?? ''))) return false;
+    if (name.startsWith('IF')) at++;
+  }
+  return true;
+}
+
+/** Whether the words are keys and values, as in `px 10 py 20`. `EX 60` in capitals is an option wherever it stands. */
+const arePairs = (words: readonly string[]): boolean =>
+  words.length % 2 === 0 &&
+  !isOptionList(words) &&
+  !words.some((word, at) => expiries.has(word) && /^\d+$/.test(words[at + 1] ?? ''));
+
 function ttlMsOf(name: string, { unitMs, isAbsolute, what }: Expiry, given: string | undefined, nowMs: number): number {
   const ms = /^\d+$/.test(given ?? '') ? Number(given) * unitMs : 0;
   if (ms === 0 || !Number.isSafeInteger(ms)) {
@@ -57,6 +73,10 @@ function ttlMsOf(name: string, { unitMs, isAbsolute, what }: Expiry, given: stri
 export function redisSetOptions(context: Context, words: readonly string[]): WriteOptions | undefined {
   const first = firstOptionIn(words);
   if (first < 0) return undefined;
+  if (arePairs(words)) {
+    context.warn(`${words[first]} is stored as a key, not read as an option of Redis' SET`);
+    return undefined;
+  }
   if (first > 0)
     throw refusal(`${words[first]} is an option of Redis' SET, which has one key; --ttl applies to several`);
   let options: WriteOptions = {};

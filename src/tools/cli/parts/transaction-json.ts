@@ -28,6 +28,7 @@ import {
 } from '../../../client/direct/index.js';
 
 type Fields = Readonly<Record<string, unknown>>;
+type Warn = (message: string) => void;
 
 const badRequest = (message: string, field: string): RingraftError =>
   new RingraftError('BAD_REQUEST', message, { fields: { field } });
@@ -66,13 +67,26 @@ const ofTransaction = knownOptions(
 function bytesIn(fields: Fields, name: string): Buffer | undefined {
   const { [name]: text, [`${name}B64`]: base64 } = fields as Readonly<Record<string, string | undefined>>;
   if (base64 === undefined) return text === undefined ? undefined : Buffer.from(text);
-  if (text !== undefined) throw badRequest(`${name} and ${name}B64 exclude each other`, name);
   // Accept line-wrapped base64 and the URL-safe alphabet.
   const standard = base64.replaceAll(/\s/g, '').replaceAll('-', '+').replaceAll('_', '/');
-  return decodeText(standard, 'base64', `field ${name}B64`);
+  const bytes = decodeText(standard, 'base64', `field ${name}B64`);
+  if (text === undefined || bytes.equals(Buffer.from(text))) return bytes;
+  throw badRequest(`${name} and ${name}B64 exclude each other, unless they are equal`, name);
 }
 
-function partIn(fields: Fields, { description, known }: PartFields): Fields {
+/**
+ * A program may give all parts the same fields. `spare` names those that cannot be meant to change this part, and that
+ * are ignored if it does not have them.
+ */
+function partIn(written: Fields, { description, known }: PartFields, spare: readonly string[], warn: Warn): Fields {
+  const isUsed = ([name, value]: readonly [string, unknown]): boolean => {
+    const field = name.replace(/^(key|value)B64$/, '$1');
+    if (value === null && (field === 'key' || field === 'value')) return false;
+    if (field in description || !(spare.includes(field) || (value === null && field === 'revision'))) return true;
+    if (value !== null) warn(`the field ${name} has no effect`);
+    return false;
+  };
+  const fields = Object.fromEntries(Object.entries(written).filter(isUsed));
   checkedOptions(fields, known);
   const given = Object.entries(description).map(([field, kind]) => {
     const name = jsonNames[field] ?? field;
@@ -81,18 +95,28 @@ function partIn(fields: Fields, { description, known }: PartFields): Fields {
   return Object.fromEntries(given.filter(([, value]) => value !== undefined));
 }
 
-function operationIn({ op: name, ...fields }: Fields): Fields {
+const comparisonIn = (fields: Fields, warn: Warn): Fields =>
+  partIn(fields, ofComparison, ['by', 'ttlMs', ...(fields.op === (fields.is ?? '=') ? ['op'] : [])], warn);
+
+function operationIn({ op: name, ...fields }: Fields, warn: Warn): Fields {
   if (typeof name !== 'string') throw badRequest(`op is text, not ${described(name)}`, 'op');
   const op = transactionWords.get(name) ?? name;
   const known = ofOperations.get(op);
   if (known === undefined) throw badRequest(unknownName('op', name, [...transactionWords.keys()]), 'op');
-  return { op, ...partIn(fields, known) };
+  // The `value` of an `incr` is a mistake for `by`, and the `revision` of a write one for `expectedRevision`.
+  const spare = op === 'incr' ? [] : ['value', 'by', 'ttlMs', ...(op === 'get' ? ['revision'] : [])];
+  return { op, ...partIn(fields, known, spare, warn) };
 }
 
-function listIn(body: Fields, name: string, read: (fields: Fields) => Fields): readonly Fields[] {
+function listIn(
+  body: Fields,
+  name: string,
+  read: (fields: Fields, warn: Warn) => Fields,
+  warn: Warn,
+): readonly Fields[] {
   return ((body[name] ?? []) as readonly unknown[]).map((item, at) => {
     try {
-      if (isRecord(item)) return read(item);
+      if (isRecord(item)) return read(item, (message) => warn(`item ${at + 1} of "${name}": ${message}`));
       throw badRequest(`an object is expected, not ${described(item)}`, name);
     } catch (error) {
       if (!(error instanceof RingraftError)) throw error;
@@ -109,7 +133,10 @@ function bodyIn(text: string): Fields {
   }
 }
 
-export function transactionInJson(text: string): {
+export function transactionInJson(
+  text: string,
+  warn: Warn,
+): {
   readonly request: TransactionRequest;
   readonly requestId: string | undefined;
 } {
@@ -117,9 +144,9 @@ export function transactionInJson(text: string): {
   const repeated = repeatedField(text);
   if (repeated !== undefined) throw badRequest(`the field ${JSON.stringify(repeated)} is given twice`, repeated);
   const request = {
-    if: listIn(body, 'if', (fields) => partIn(fields, ofComparison)),
-    do: listIn(body, 'then', operationIn),
-    else: listIn(body, 'else', operationIn),
+    if: listIn(body, 'if', comparisonIn, warn),
+    do: listIn(body, 'then', operationIn, warn),
+    else: listIn(body, 'else', operationIn, warn),
   };
   checkTransaction(request, undefined);
   return { request: request as TransactionRequest, requestId: (body.requestId ?? undefined) as string | undefined };

@@ -16,10 +16,16 @@ import { isUnicode } from './transaction-json.js';
 export type TextReader = {
   readonly key: (text: string) => Buffer;
   readonly value: (text: string) => Buffer;
+  /** Reports how a doubtful line was read. */
+  readonly warn: (message: string) => void;
 };
 
-/** The operator is the whole run of operator characters, so that no part of it is mistaken for the value. */
-const comparison = /^(\w+)\s*\(\s*("(?:[^"\\]|\\.)*"|'[^']*'|.+?)\s*\)\s*([=!<>][=!<>~]*)\s*(.*)$/s;
+/**
+ * The operator is the whole run of operator characters, so that no part of it is mistaken for the value.
+ * Only a tag, `~/` or `!word` after `=` begins the value.
+ */
+const comparison =
+  /^(\w+)\s*\(\s*("(?:[^"\\]|\\.)*"|'[^']*'|.+?)\s*\)\s*(!?=(?=<[A-Za-z].*>|~\/|![A-Za-z])|[=!<>][=!<>~]*)\s*(.*)$/s;
 const word = /(?:"(?:[^"\\]|\\.)*"|'[^']*')\S*|\S+/g;
 const wholeNumber = /^[+-]?\d{1,16}$/;
 
@@ -41,6 +47,14 @@ function unquoted(text: string): string {
   const parsed = parsedJson(text);
   if (typeof parsed === 'string' && isUnicode(parsed)) return parsed;
   throw wrong('a quoted text must end with its closing quote, and have the escapes of JSON');
+}
+
+/** A value may begin with an apostrophe, as `'90s` does, or have one inside a word between single quotes. */
+function valueIn(text: string, { warn }: TextReader): string {
+  if (/^'(?:[^']|\b'\b)*'$/.test(text)) return text.slice(1, -1);
+  if (!/^'[^']*$/.test(text)) return unquoted(text);
+  warn(`${text} has no closing quote, so the quote is part of the value`);
+  return text;
 }
 
 function numberIn(text: string): number {
@@ -71,16 +85,24 @@ const signs: ReadonlyMap<string, ComparisonSign> = new Map([
 const ofEtcd: ReadonlyMap<string, string> = new Map(Object.entries({ mod: 'revision', m: 'revision', val: 'value' }));
 const absence: readonly string[] = ['create', 'c', 'version', 'ver'];
 
-/** Matches a second comparison that follows an unquoted value without a space, as in `1&&value(b)=2`. */
-const joinedComparison = /^[^"'].*?[&|,;](?:revision|value|number|mod|val|create|version)\(.+\)[=!<>]/;
+/** Matches a second comparison that follows an unquoted value, as in `1&&value(b)=2`. */
+const joinedComparison = /^[^"'].*?[&|,;\s](?:revision|value|number|mod|val|create|version)\(.+\)\s*[=!<>]/;
 
-/** Parses the compared value: one word, quoted or not, or one JSON document. */
-function operandIn(text: string): string {
+/** Matches words after a quoted value, a comment, a flag, and an operation on the line of its comparison. */
+const beyondValue = /^"|^'.*'\s|\s(?:#|\/\/|&&|\|\|)\s|\s--[a-z]|\sthen\s+(?:get|put|del|incr|append|touch)\s/;
+
+/** Parses the compared value, which is the rest of the line. */
+function operandIn(text: string, read: TextReader): string {
   const words = text.match(word) ?? [];
   if (words.length === 0) throw wrong('nothing follows the sign; write "" for an empty value');
-  const isOneWord = words.length === 1 && !joinedComparison.test(text);
-  if (isOneWord || typeof parsedJson(text) === 'object') return unquoted(text);
-  throw wrong('words follow the compared value; quote a value that has blanks, and give each comparison its own line');
+  if (typeof parsedJson(text) === 'object') return text;
+  if (joinedComparison.test(text) || (words.length > 1 && beyondValue.test(text))) {
+    throw wrong(
+      'words follow the compared value; quote a value that has blanks, and give each comparison its own line',
+    );
+  }
+  if (words.length > 1) read.warn(`all of ${JSON.stringify(text)} is the compared value`);
+  return valueIn(text, read);
 }
 
 const bucketAtEnd = /^(.*\S)\s+--bucket(?:=|\s+)([\w-]+)$/s;
@@ -97,7 +119,7 @@ export function comparisonIn(line: string, read: TextReader): TransactionCompari
   const is = signs.get(sign);
   if (is === undefined) throw wrong(`${sign} is none of ${comparisonSigns.join(' ')}; quote a value that begins so`);
   const compared = { key: keyIn(key, read), is, ...(bucket !== undefined && { bucket }) };
-  const text = operandIn(given);
+  const text = operandIn(given, read);
   if (part === 'revision') return { ...compared, revision: revisionIn(text) };
   if (part === 'value') return { ...compared, value: read.value(text) };
   if (part === 'number') return { ...compared, number: numberIn(text) };
@@ -117,12 +139,21 @@ const flagsOf: Readonly<Record<TransactionWork['op'], readonly string[]>> = {
   touch: ['--ttl', '--forever', ...conditionFlags],
 };
 
-/** Removes the flags from `words` and returns them. A quoted word is never a flag. */
+/** The last two are flags of etcdctl, which are refused by name. */
+const flagNames = [...flagsWithValue, ...switches, '--prefix', '--lease'];
+
+/**
+ * Removes the flags from `words` and returns them. In the place of a key or value, only an unquoted word with the name
+ * of a flag is one: `--verbose` may be a value.
+ */
 function takeFlags(words: string[]): ReadonlyMap<string, string> {
   const flags = new Map<string, string>();
-  const nextFlag = (): number => words.findIndex((text) => /^--[a-z]/i.test(text));
-  for (let at = nextFlag(); at >= 0; at = nextFlag()) {
-    const [name = '', joined] = (words.splice(at, 1)[0] as string).split(/=(.*)/s);
+  const isFlag = (text: string, at: number): boolean => {
+    const operands = /^["']?(put|append)/.test(words[0] ?? '') ? 2 : 1;
+    return at > 0 && at <= operands ? flagNames.includes(text.replace(/=.*/s, '')) : /^["']?--[a-z]/i.test(text);
+  };
+  for (let at = words.findIndex(isFlag); at >= 0; at = words.findIndex(isFlag)) {
+    const [name = '', joined] = unquoted(words.splice(at, 1)[0] as string).split(/=(.*)/s);
     const takesValue = flagsWithValue.includes(name);
     const value = takesValue ? (joined ?? words.splice(at, 1)[0]) : joined;
     if (flags.has(name)) throw wrong(`${name} is given twice`);
@@ -162,10 +193,12 @@ export function operationIn(line: string, read: TextReader): TransactionWork {
     if (isComparison(line)) throw wrong('comparisons come first, with no empty line between them');
     throw wrong(`a transaction has ${[...transactionWords.keys()].join(', ')}, not ${name}`);
   }
+  for (const text of words.filter((each) => /^--[a-z]/i.test(each)))
+    read.warn(`${text} is read as a key or value, not as a flag`);
   const options = optionsIn(flags, name, op);
   if (op === 'put' || op === 'append') {
     if (key === undefined || value === undefined || rest.length > 0) throw wrong(`${name} takes a key and a value`);
-    return { op, key: keyIn(key, read), value: read.value(unquoted(value)), ...options };
+    return { op, key: keyIn(key, read), value: read.value(valueIn(value, read)), ...options };
   }
   if (op === 'incr') {
     if (key === undefined || rest.length > 0) throw wrong('incr takes a key, and an amount at most');

@@ -2,7 +2,7 @@
  * Parses a transaction in the text format of `etcdctl txn`: the comparisons, the operations on success and the
  * operations on failure, separated by empty lines. Throws BAD_REQUEST with the number of the invalid line.
  *
- * Invariant: an extra empty line never moves a write into the else part.
+ * Invariant: an extra empty line never moves a write into the else part in silence.
  */
 import { isUtf8 } from 'node:buffer';
 import { isRingraftError, mapKey, markedEncoding, RingraftError } from '../../../base/index.js';
@@ -31,14 +31,16 @@ function onLine<T>(line: Line, read: (text: string) => T): T {
 }
 
 /**
- * Decodes UTF-8, or UTF-16 with a byte-order mark. Invalid bytes are rejected, because they would be stored as U+FFFD.
+ * Decodes UTF-8, or UTF-16 with a byte-order mark. Invalid bytes outside comments are rejected, because
+ * they would be stored as U+FFFD.
  */
 export function decodedText(bytes: Buffer): string {
   try {
     return new TextDecoder(markedEncoding(bytes), { fatal: true }).decode(bytes);
   } catch {
     const lines = bytes.toString('latin1').split(lineEnd);
-    const line = 1 + lines.findIndex((text) => !isUtf8(Buffer.from(text, 'latin1')));
+    const line = 1 + lines.findIndex((text) => !/^\s*#/.test(text) && !isUtf8(Buffer.from(text, 'latin1')));
+    if (line === 0 && !markedEncoding(bytes)?.startsWith('utf-16')) return bytes.toString();
     throw new RingraftError('BAD_REQUEST', `line ${line} is not UTF-8; other bytes need --value-encoding`, {
       fields: { line },
     });
@@ -66,16 +68,30 @@ function paragraphsOf(lines: readonly Line[]): Paragraph[] {
  */
 const elseComment = /^#\s*(else|otherwise|(on )?failure)\b/i;
 
+/** Whether an empty line ends the paragraph, as etcdctl requires of each part. The last of `all` follows the last line ending. */
+const isClosed = ({ lines }: Paragraph, all: readonly Line[]): boolean =>
+  all.slice(lines.at(-1)?.number, -1).some(({ text }) => text === '');
+
+const isReadOnly = ({ lines }: Paragraph): boolean => lines.every(({ text }) => /^get\s/.test(text));
+
 /** Splits the operations into the then part and the else part when only empty lines separate them. */
-function branchesOf([first, second, third]: readonly Paragraph[], all: readonly Line[]): readonly Line[][] {
+function branchesOf(
+  [first, second, third]: readonly Paragraph[],
+  all: readonly Line[],
+  read: TextReader,
+): readonly Line[][] {
   if (first === undefined) return [];
   const [line] = first.lines;
   if (first.emptyLinesBefore > 1) {
     const isNamed = elseComment.test(all[line.number - 2]?.text ?? '');
     // Two empty lines are etcdctl's form of an empty then part. The second empty line may be a mistake, so without a
-    // label this form is accepted only if all operations are reads, when no write can be lost.
-    const isReadOnly = first.emptyLinesBefore === 2 && first.lines.every(({ text }) => /^get\s/.test(text));
-    if ((isNamed || isReadOnly) && second === undefined) return [[], first.lines];
+    // label this form is accepted only if no write can be lost, or if the text also ends as etcdctl requires.
+    const mayBeElse = second === undefined && (isNamed || first.emptyLinesBefore === 2);
+    if (mayBeElse && (isNamed || isReadOnly(first))) return [[], first.lines];
+    if (mayBeElse && isClosed(first, all)) {
+      read.warn(`line ${line.number} follows two empty lines, so it begins the else part`);
+      return [[], first.lines];
+    }
     throw wrongLine(line, 'leave one empty line after the comparisons, or write a line `else` before the else part');
   }
   const surplus = second !== undefined && second.emptyLinesBefore > 1 ? second : third;
@@ -95,10 +111,18 @@ function partsOf(lines: readonly Line[], read: TextReader): readonly (readonly L
     if (unreached === undefined) return [[], linesOf(paragraphs)];
     // If the first line looks like a misspelt comparison, report that mistake.
     if (head !== undefined && /^\w+\s*\(/.test(head.lines[0].text)) return [head.lines];
+    // A program that writes all three parts may have no comparison for the first.
+    const [last, surplus] = others;
+    const hasThreeParts =
+      head?.emptyLinesBefore === 1 && last?.emptyLinesBefore === 1 && (surplus ?? elseLine) === undefined;
+    if (hasThreeParts && (isReadOnly(last) || isClosed(last, lines))) {
+      read.warn(`line ${unreached.number} begins the else part, which is never done without a comparison`);
+      return [[], head.lines, last.lines];
+    }
     operationsIn(head?.lines ?? [], read);
     throw wrongLine(unreached, 'this begins the else part, which is never done without a comparison');
   }
-  if (elseLine === undefined) return [head.lines, ...branchesOf(others, lines)];
+  if (elseLine === undefined) return [head.lines, ...branchesOf(others, lines, read)];
   return [head.lines, linesOf(others), linesOf(paragraphsOf(lines.slice(elseLine.number)))];
 }
 

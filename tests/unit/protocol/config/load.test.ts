@@ -141,11 +141,11 @@ test('files of the connection are relative to the configuration, wherever the pr
   }
 });
 
-test('a WebSocket address is refused wherever servers are named, without its password', (t) => {
+test('a WebSocket address is refused only for the leaf link, without its password', (t) => {
   const list = '["wss://me:secret@nats.example"]';
-  for (const setting of ['nats.servers', 'remotes.other.servers', 'jetstreamLeafServers']) {
-    const error = t.throws(() => loadConfig(path, { overrides: ['jetstreamDomain=d', `${setting}=${list}`] }));
-    t.true(error?.message.includes(`${setting}[0]: wss://nats.example: WebSocket addresses`), error?.message);
-    t.notRegex(error?.message ?? '', /secret/);
-  }
+  for (const setting of ['nats.servers', 'remotes.other.servers'])
+    t.notThrows(() => loadConfig(path, { overrides: [`${setting}=${list}`] }));
+  const error = t.throws(() => loadConfig(path, { overrides: ['jetstreamDomain=d', `jetstreamLeafServers=${list}`] }));
+  t.true(error?.message.includes('jetstreamLeafServers[0]: wss://nats.example: WebSocket addresses'), error?.message);
+  t.notRegex(error?.message ?? '', /secret/);
 });

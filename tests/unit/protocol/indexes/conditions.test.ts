@@ -120,6 +120,8 @@ test('conditions from programs are validated field by field', (t) => {
 
 test('an operator of another query language is understood or refused, and never read as the start of a string', (t) => {
   for (const text of ['age==30', 'age = 30', 'age == 30']) t.deepEqual(parseCondition(text), parseCondition('age=30'));
+  const doubtful = ['age=>65', 'age=<18', 'age==', 'age>'].map((text) => parseCondition(text, () => {}).conditions);
+  t.deepEqual(doubtful, [{ eq: '>65' }, { eq: '<18' }, { eq: '=' }, { gt: '' }]);
   t.deepEqual(parseCondition('tag=<b>').conditions, { eq: '<b>' });
   t.deepEqual(parseCondition('tag="=x"').conditions, { eq: '=x' });
   for (const text of ['age<>18', 'age!=18', 'age=>18', 'age=<18', 'age===18', 'age>=', 'age<']) {

@@ -174,6 +174,18 @@ test('plain text goes beside encrypted backups only on request', async (t) => {
   await t.throwsAsync(cluster.archive(files, 1), refused);
 });
 
+test('after eight unencrypted backups, an older encrypted one only causes a warning', async (t) => {
+  const { cluster, files } = await backupsOf(t, 'F', 1);
+  const warnings: string[] = [];
+  const warnOfPlaintext = (message: string): void => void warnings.push(message);
+  for (let count = 0; count < 8; count++) {
+    await t.throwsAsync(cluster.create(files, { warnOfPlaintext }), { code: 'CONFIG' });
+    await cluster.create(files, { warnOfPlaintext, isFull: true });
+  }
+  t.is((await cluster.create(files, { warnOfPlaintext })).bases?.length, 1);
+  t.is(warnings.length, 9);
+});
+
 test('plain text does not go beside backups that cannot be read', async (t) => {
   for (const code of ['DENIED', 'UNREACHABLE'] as const) {
     const { cluster, files, at } = await backupsOf(t, 'F', 1);

@@ -58,7 +58,6 @@ test('a line with a word that would be lost or misread is refused by its name, a
     'set k v xx keepttl': /XX .* not supported/,
     'set k v EX 60 KEEPTTL': /KEEPTTL .*--ttl/,
     'set k v IFEQ old': /kvctl cas KEY OLD NEW/,
-    'set k v NX 60': /"60" is no option/,
     'set k v EX': /EX takes a positive whole number of seconds; --ttl/,
     'set k v EX 0': /EX takes/,
     'set k v EX -1': /EX takes/,
@@ -69,10 +68,7 @@ test('a line with a word that would be lost or misread is refused by its name, a
     'set k v EX 1 --ttl 2': /EX is a second time to live/,
     'set k v EX 60 b 2': /"b" is no option/,
     'set k v b 2 EX 60': /EX is an option .* --ttl/,
-    'del --prefix a -p b --yes': /--prefix is given more than once/,
-    'del -yp a --prefix=b': /--prefix is given more than once/,
-    'put k --from-file x --fromFile y': /--from-file is given more than once/,
-    'watch --key a --key b': /--key is given more than once/,
+    'keys --filter a --filter b': /--filter is given more than once/,
     'del a --keys b': /--keys is no option/,
     'put a v --value w': /--value is no option/,
     'incr n 1 --by 5': /--by is no option/,
@@ -83,18 +79,38 @@ test('a line with a word that would be lost or misread is refused by its name, a
     'put a v --bucket.x 5': /Unknown argument: bucket\.x/,
     'del --prefix a --field f --yes': /--field goes with keys/,
     'del --prefix a --context c --yes': /--context is that of one key/,
-    'find age --count --rank a': /--count .* no --rank/,
-    'elect primary --wait 5s': /--wait is for a candidate/,
-    'shard move 1 --cancel --wait': /--cancel does not wait/,
-    'backup restore nowhere -b orders --replace': /--bucket does not limit a restore/,
-    'backup restore nowhere orders --settings': /--settings goes with all buckets/,
-    'init --secure nowhere --refresh --jetstream-domain d': /leave out --jetstream-domain/,
   };
   for (const [line, message] of Object.entries(expected)) {
     const result = await ran(line, ['a', 'b.1']);
     t.like(result, { code: 2, out: '', stored: 'a=old b.1=old' }, line);
     t.regex(result.err, message, line);
   }
+});
+
+test('a doubtful line does what it did in release 0.2, with a warning', async (t) => {
+  for (const [line, expected, warning] of [
+    ['set k v px 10 py 20', { code: 0, stored: 'a=old b=old k=v px=10 py=20' }, /px is stored as a key/],
+    ['set k v NX 60', { code: 0, stored: 'a=old b=old k=v NX=60' }, /NX is stored as a key/],
+    ['set k v EX Exeter', { code: 0, stored: 'a=old b=old k=v EX=Exeter' }, /EX is stored as a key/],
+    ['del --prefix a -p b --yes', { code: 0, stored: 'a=old' }, /--prefix is given more than once/],
+    ['del -yp a --prefix=b', { code: 0, stored: 'a=old' }, /--prefix is given more than once/],
+    ['put k --from-file x --fromFile /dev/null', { code: 0, stored: 'a=old b=old k=' }, /--from-file is given more/],
+    ['find age --count --rank a', { code: 0 }, /--rank has no effect/],
+    ['find age=>65', { code: 0 }, /the operator = and the text ">65"/],
+    ['elect primary --wait 5s', { code: 3 }, /--wait is for a candidate/],
+  ] as const) {
+    const result = await ran(line, ['a', 'b']);
+    t.like(result, expected, line);
+    t.regex(result.err, warning, line);
+  }
+  const watched = await kvctl(['watch', '--key', 'a', '--key', 'b'], { signal: AbortSignal.abort() });
+  t.regex(watched.err, /--key is given more than once: only the last/);
+  t.regex((await ran('shard move 1 --cancel --wait')).err, /^kvctl: --cancel does not wait/);
+  t.regex((await ran('backup restore nowhere orders --settings')).err, /--settings has no effect.*NOT_FOUND/s);
+  t.regex(
+    (await ran('init --secure nowhere --refresh --jetstream-domain d')).err,
+    /--jetstream-domain has no effect.*nowhere/s,
+  );
 });
 
 test('the last value of a repeated setting wins, and a line that loses no word is accepted', async (t) => {

@@ -4,7 +4,8 @@ import { transactionInJson } from '../../../../src/tools/cli/parts/transaction-j
 import { decodedText, transactionIn } from '../../../../src/tools/cli/parts/transaction-text.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 
-const read = { key: (text: string) => Buffer.from(text), value: (text: string) => Buffer.from(text) };
+const warn = (): void => {};
+const read = { warn, key: (text: string) => Buffer.from(text), value: (text: string) => Buffer.from(text) };
 const parse = (text: string) => transactionIn(text, read);
 const key = (text: string): Buffer => Buffer.from(text);
 
@@ -74,6 +75,37 @@ test('texts that differ in signs, empty lines, labels or quotes alone mean the s
   t.like(parse('value(k) = 7\nelse\nput a 1'), { do: { length: 0 }, else: [{ op: 'put' }] });
 });
 
+test('texts for release 0.2 keep their meaning, with a warning where another is likely', (t) => {
+  for (const [text, plain, warning] of [
+    ['value(k) = 7\n\n\nput a 1\n\n', 'value(k) = 7\nelse\nput a 1', /line 4 .* begins the else part/],
+    ['value(k) = in progress', 'value(k) = "in progress"', /all of "in progress"/],
+    ["value(k) = 'it's'", `value(k) = "it's"`, /^$/],
+    ['value(k)=<b>', 'value(k) = "<b>"', /^$/],
+    ['value(k)!=~/bin', 'value(k) != "~/bin"', /^$/],
+    ["put a '90s", `put a "'90s"`, /no closing quote/],
+    ['put --color --dark --ttl 1s', 'put "--color" "--dark" --ttl 1s', /--color is read as a key.*--dark/],
+    ['"put" "a" "1" "--ttl" "1s"', 'put a 1 --ttl 1s', /^$/],
+  ] as const) {
+    const warnings: string[] = [];
+    t.deepEqual(transactionIn(text, { ...read, warn: (message) => warnings.push(message) }), parse(plain), text);
+    t.regex(warnings.join(), warning, text);
+  }
+  t.like(parse('\nput a 1\n\nget a\n'), { if: { length: 0 }, do: [{ op: 'put' }], else: [{ op: 'get' }] });
+});
+
+test('JSON fields that cannot change their part are ignored with a warning', (t) => {
+  const warnings: string[] = [];
+  const { request } = transactionInJson(
+    '{"if":[{"key":"a","op":"=","value":"1","valueB64":"MQ=="}],"then":[{"op":"del","key":"a","keyB64":null,"value":null,"ttlMs":5}]}',
+    (message) => warnings.push(message),
+  );
+  t.deepEqual(request, { if: [{ key: key('a'), value: key('1') }], do: [{ op: 'delete', key: key('a') }], else: [] });
+  t.deepEqual(warnings, [
+    'item 1 of "if": the field op has no effect',
+    'item 1 of "then": the field ttlMs has no effect',
+  ]);
+});
+
 test('writes take conditions, and a quoted word is no flag', (t) => {
   t.deepEqual(parse('put a "--ttl" --absent\ndel --revision=7 b\nput c {"a":1}').do, [
     { op: 'put', key: key('a'), value: key('--ttl'), ifAbsent: true },
@@ -98,6 +130,9 @@ test('a meaningless or ambiguous text is refused with its line number', (t) => {
     ['put a 1\n\nput b 1', 3, /never done without a comparison/],
     ['put a 1\nelse\nput b 1', 2, /never done without a comparison/],
     ['value(a) = 1\n\n\nput b 1', 4, /leave one empty line/],
+    ['value(a) = 1\n\n\nput b 1\n', 4, /leave one empty line/],
+    ['\nput a 1\n\nput b 1\n', 4, /never done without a comparison/],
+    ['value(a) = 1 then put b 1', 1, /words follow/],
     ['value(a) = 1\n\n# the order\n\nput b 1', 5, /leave one empty line/],
     ['value(a) = 1\n\nget a\n\n\nget b', 6, /three parts/],
     ['value(a) = 1\n\nget b\n\nget c\n\nget d', 7, /three parts/],
@@ -132,6 +167,7 @@ test('a meaningless or ambiguous text is refused with its line number', (t) => {
 test('the JSON form is that of kv.txn', (t) => {
   const { request, requestId } = transactionInJson(
     '{"if":[{"key":"a","revision":0}],"then":[{"op":"del","keyB64":"/w==","expectedValue":"\\"a\\":"}],"requestId":"r"}',
+    warn,
   );
   t.deepEqual(request, {
     if: [{ key: key('a'), revision: 0 }],
@@ -156,23 +192,24 @@ test('JSON with a field that is unknown, repeated, mistyped or misplaced is refu
     [operation('"op":"put","key":"a","value":"1","revision":3'), /item 2 of "then": unknown field revision/],
     [operation('"op":"put","key":"a"'), /value is missing/],
     [operation('"op":"incr","key":"a","value":"5"'), /unknown field value/],
-    [operation('"op":"del","key":"a","ttlMs":5'), /unknown field ttlMs/],
+    [operation('"op":"del","key":"a","ttl":5'), /unknown field ttl/],
   ] as const) {
-    t.throws(() => transactionInJson(text), { code: 'BAD_REQUEST', message: said }, text);
+    t.throws(() => transactionInJson(text, warn), { code: 'BAD_REQUEST', message: said }, text);
   }
 });
 
 test('a byte-order mark names the encoding, and bytes that are no text are refused with their line', (t) => {
   t.is(decodedText(Buffer.from('\ufeffput a \u00e4')), 'put a \u00e4');
   t.is(decodedText(Buffer.from('\ufeffput a \u00e4', 'utf16le')), 'put a \u00e4');
+  t.deepEqual(parse(decodedText(Buffer.from('# \u00e4\nput a 1', 'latin1'))), parse('put a 1'));
   t.throws(() => decodedText(Buffer.from('put a 1\nput b \u00e4', 'latin1')), { message: /^line 2 is not UTF-8/ });
 });
 
-test('two different request ids are refused', async (t) => {
+test('--request-id overrides the request id of the JSON', async (t) => {
   const client = new FakeClient();
   const input = [Buffer.from('{"then":[{"op":"incr","key":"a"}],"requestId":"one"}')];
-  t.is((await kvctl(['txn', '--request-id', 'other'], { client, input })).code, 2);
-  t.deepEqual(client.calls, []);
+  t.regex((await kvctl(['txn', '--request-id', 'other'], { client, input })).err, /--request-id overrides/);
+  t.like(client.calls[0]?.options, { options: { requestId: 'other' } });
 });
 
 test('exit code 4 when a comparison fails and there is no else branch', async (t) => {

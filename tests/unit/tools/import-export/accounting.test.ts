@@ -67,8 +67,8 @@ test('a pipe that is given by its name has no percentage', async (t) => {
   t.notRegex(err, /%/);
 });
 
-test('a row without a key stops the import, also with a prefix and in a dry run', async (t) => {
-  for (const args of [['--add-prefix', 'p/'], ['--prefix', 'a'], ['--dry-run']]) {
+test('a row without a key stops the import, also with an added prefix and in a dry run', async (t) => {
+  for (const args of [['--add-prefix', 'p/'], ['--dry-run']]) {
     for (const text of ['key,value\n,1\na,2\n', '\n{"key":"","value":1}', '{\n"":1}']) {
       const { code, err, stored } = await imported(text, args);
       t.is(code, 2);

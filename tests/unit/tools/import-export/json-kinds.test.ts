@@ -105,13 +105,9 @@ test('what only looks like a known kind, or would be stored changed, is refused'
     ['[{"Key":"theme","Flags":0,"Value":"dark"}]', '', /unknown field Flags.*--format consul/],
     [`{"users":${rows}}`, '--key di', /unknown column di/],
     ['[{"key":"a","flags":["x"],"value":"MQ=="}]', '', /unknown field flags/],
-    ['[{"key":"a","flags":0,"value":"MQ==","owner":"x"}]', '', /unknown field flags/],
     ['[{"key":"a","flags":0,"value":"MQ=="},{"key":"b","flags":0,"value":"on"}]', '', /unknown field flags/],
     ['[{"key":"a","flags":0,"value":"hello"}]', '--format consul', /line 1: the value is not base64/],
-    ['[{"key":"a","flags":0}]', '--format consul', /line 1: there is no value/],
     ['{"a":1}', '--format etcd', /line 1: not etcd's/],
-    ['{"header":{"revision":3},"kvs":[{"key":"YQ=="},{"key":"Yg=="}]}', '', /--keys-only/],
-    [etcd, '--key id', /--key and --value name columns/],
     [`{"x":${rows},"y":${rows}}`, named, /rows stand in x and in y: .*--rows/],
     [`{"data":${rows}}`, `${named} --rows date`, /no rows: unknown field date/],
     ['{"key":"a","value":"1","value":"2"}', '', /line 1: there are two fields value/],
@@ -138,5 +134,29 @@ test('a second document, or a page after the first, fails the import', async (t)
       t.regex(err, /line \d: not JSON: there is more behind the end/);
       t.deepEqual(stored, { a: '1' });
     }
+  }
+});
+
+test('files that release 0.2 read rightly are imported, with a note of what is not kept', async (t) => {
+  const list = '[{"key":"a","value":"1"}]';
+  for (const [text, args, stored, note] of [
+    [etcd, '--key id', { a: '1' }, /--key and --value have no effect/],
+    [etcd.replace('"cluster_id":1', '"cluster_id":"cdf8"'), '', { a: '1' }],
+    [
+      etcd.replace('}],', ',"create_revision":2,"by":1}],"at":2,'),
+      '',
+      { a: '1' },
+      /"by" is not kept\n.*"at" is not kept/,
+    ],
+    [etcd.replace(',"value":"MQ=="', '},{"key":"Yg=="'), '', { a: '', b: '' }, /--keys-only/],
+    ['[{"key":"a","flags":"0","value":"MQ==","by":1}]', '', { a: '1' }, /"by" is not kept/],
+    ['[{"key":"a","flags":0}]', '--format consul', { a: '' }, /1 key without a value/],
+    ['{"key":"a","value":"1","key":"a","revision":1,"revision":2}', '', { a: '1' }],
+    [`{"items":${list},"data":${list}}`, '', { items: list, data: list }, /is one value/],
+    ['{"key":"","value":"0"}\n{"key":"a","value":"1"}', '--prefix a', { a: '1' }, /left out: 1 key/],
+  ] as const) {
+    const result = await imported(text, args.split(' ').filter(Boolean));
+    t.deepEqual([result.code, result.stored], [0, stored], text);
+    if (note !== undefined) t.regex(result.err, note, text);
   }
 });

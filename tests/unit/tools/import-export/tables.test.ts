@@ -1,4 +1,7 @@
 /** Goal: a table gives the rows that its writer meant, or a message with the line and the option that decides. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { stringify } from 'csv-stringify/sync';
 import test from '#ava';
 import { recordText } from '../../../../src/tools/import-export/export-text.js';
@@ -209,6 +212,19 @@ test('tabs: quoting that shows after quotation marks were stored as text stops t
   const { code, err } = await imported(tabs('a\t"x"', ...filler, 'b\t"x""y"'));
   t.is(code, 2);
   t.regex(err, /line 3003: from here on quotation marks enclose cells.*line 2.*--quoting csv/);
+});
+
+test('tabs: in a file, quoting that shows late applies from the first row', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'ringraft-tables-'));
+  t.teardown(() => rmSync(directory, { recursive: true }));
+  const path = join(directory, 'late.tsv');
+  for (const [last, stored] of [
+    ['"x""y"', { a: 'x', b: 'x"y' }],
+    ['7"', { a: '"x"', b: '7"' }],
+  ] as const) {
+    writeFileSync(path, tabs('a\t"x"', ...filler, `b\t${last}`));
+    t.like(await imported('', [path]), { code: 0, stored, summary: { read: filler.length + 2 } });
+  }
 });
 
 test('what a CSV library writes is split into the same cells, wherever the text is cut', (t) => {

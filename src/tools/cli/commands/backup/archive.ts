@@ -65,6 +65,7 @@ export const archive: Command = {
     const archiving = new Archive({
       ...{ client, clock, signal, cluster, everyMs, random: systemRandom, store },
       allowsPlaintext: allowsPlaintext(args),
+      warnOfPlaintext: (message) => context.warn(message),
       onPoint(point) {
         reporter.onPoint(point.takenAtMs);
         print(isJson ? jsonLine({ point }) : sum.add(point, clock.nowMs()));

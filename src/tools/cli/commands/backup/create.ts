@@ -16,9 +16,9 @@ import {
   withDirectory,
 } from '../../parts/backup-options.js';
 import { backupReporter } from '../../parts/backup-reporter.js';
-import { createAtLevelOne, placeBeside } from '../../parts/level-one-backup.js';
+import { createAtLevelOne, levelOneConflict, placeBeside } from '../../parts/level-one-backup.js';
 import { isSalvage, partialOption, typedSalvage } from '../../parts/salvage.js';
-import { backupAdvice, withAdvice } from '../../parts/without-majority.js';
+import { backupAdvice, isUnanswered, withAdvice } from '../../parts/without-majority.js';
 
 /** Progress is shown only after this delay. */
 const progressDelayMs = 2000;
@@ -48,7 +48,13 @@ export const create: Command = {
     const { io, clock, signal, cluster } = context;
     const maxBytesPerSecond = rateIn(optionalText(args, 'rate'));
     context.warnOfBucketOption();
-    if (isSalvage(context, args)) return createAtLevelOne(context, args, maxBytesPerSecond);
+    let conflict: RingraftError | undefined;
+    if (isSalvage(context, args)) {
+      conflict = await levelOneConflict(context, args);
+      if (conflict === undefined) return createAtLevelOne(context, args, maxBytesPerSecond);
+      if (flag(args, 'partial')) throw conflict;
+      context.warn('--consistency one has no effect beside ordinary backups: taking an ordinary one');
+    }
     const client = await context.connect();
     const gauge = startGauge(io, 'backup', 'shards');
     const shownFromMs = clock.nowMs() + progressDelayMs;
@@ -58,6 +64,7 @@ export const create: Command = {
         ...{ client, clock, signal, cluster, random: systemRandom, store },
         isFull: flag(args, 'full'),
         allowsPlaintext: allowsPlaintext(args),
+        warnOfPlaintext: (message) => context.warn(message),
         maxBytesPerSecond,
         onProgress: ({ shards, shardsDone, records, isGoneOnWith }) => {
           if (clock.nowMs() < shownFromMs) return;
@@ -81,6 +88,7 @@ export const create: Command = {
       return exitCodes.ok;
     } catch (error) {
       gauge.stop();
+      if (conflict !== undefined && isUnanswered(error)) throw conflict;
       if (!signal.aborted) throw withAdvice(error, backupAdvice(placeBeside(text(args, 'directory'))));
       io.err.write('not finished: the same command goes on with it within 5 minutes\n');
       return exitCodes.interrupted;

@@ -20,7 +20,7 @@ import {
 } from '../../../backup/index.js';
 import type { Storage } from '../../../backup-targets/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Arguments, type Command, flag, optionalText } from '../../frame/command.js';
+import { type Command, flag, optionalText } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { warnOfPassedOver, withOlderBackup } from '../../parts/backup-faults.js';
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
@@ -55,13 +55,13 @@ async function restoreClusterSettings(context: Context, kept: Manifest['settings
   }
 }
 
-function refuseIgnored(context: Context, args: Arguments, bucket: string | undefined): void {
-  if (bucket !== undefined && args.settings === true) {
-    throw new RingraftError('BAD_REQUEST', '--settings goes with all buckets: leave out the name of one');
-  }
-  if (bucket === undefined && context.isTyped('bucket')) {
-    throw new RingraftError('BAD_REQUEST', '--bucket does not limit a restore: name the bucket behind the directory');
-  }
+/** An alias may give `--bucket` to every command. But if it is meant to limit the restore, other buckets must not be replaced. */
+function checkBucketOption(context: Context, { chain, options }: Job): void {
+  if (options.bucket !== undefined || !context.isTyped('bucket')) return;
+  const message = '--bucket does not limit a restore: name the bucket behind the directory';
+  const hasOthers = chain.newest.manifest.buckets.some(({ name }) => name !== context.args.bucket);
+  if (options.replaces && hasOthers) throw new RingraftError('BAD_REQUEST', message);
+  context.warn(message);
 }
 
 const plannedWords: Readonly<Record<PlannedBucket['action'], string>> = {
@@ -183,7 +183,8 @@ export const restore: Command = {
     if (bucket === undefined && (as !== undefined || prefix !== undefined)) {
       throw new RingraftError('BAD_REQUEST', '--as and --prefix are for one bucket: name it behind the directory');
     }
-    refuseIgnored(context, args, bucket);
+    if (bucket !== undefined && args.settings === true)
+      context.warn('--settings has no effect on the restore of one bucket');
     const store = storageIn({ io }, args);
     const at = optionalText(args, 'at');
     const id = optionalText(args, 'id');
@@ -197,8 +198,9 @@ export const restore: Command = {
       throw id === undefined ? await withOlderBackup(error, store, atMs) : error;
     });
     const isDryRun = flag(args, 'dryRun');
-    announce(context, chain, isDryRun);
     const job = { store, chain, options };
+    checkBucketOption(context, job);
+    announce(context, chain, isDryRun);
     return isDryRun ? runDry(context, job) : runReal(context, job, bucket === undefined && args.settings !== false);
   },
 };

@@ -92,7 +92,7 @@ async function cancel(context: Context, args: Arguments, shard: number): Promise
     throw new RingraftError('BAD_REQUEST', '--cancel needs no --from and no --to');
   }
   if (context.isTyped('wait-timeout') || (flag(args, 'wait') && context.io.env.KVCTL_WAIT === undefined)) {
-    throw new RingraftError('BAD_REQUEST', '--cancel does not wait: leave out --wait and --wait-timeout');
+    context.warn('--cancel does not wait: --wait and --wait-timeout have no effect');
   }
   const client = await context.connect();
   const epoch = await order(client, { op: 'cancelMove', shard }, context.timeoutMs);

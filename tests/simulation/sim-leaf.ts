@@ -37,7 +37,7 @@ export class SimLeaf implements LeafPort {
       interest.set(subject, { hasSubscriber, sinceMs: network.world.nowMs });
       this.announceLater();
     }
-    return this.problem === undefined && interest.get(subject)?.hasSubscriber === true;
+    return this.problem === undefined && this.interest.get(subject)?.hasSubscriber === true;
   }
 
   private announceLater(): void {

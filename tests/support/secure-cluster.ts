@@ -9,7 +9,7 @@ import { kvctl, type RunResult } from './kvctl.js';
 import { freePort } from './nats-server.js';
 
 /** `kvctl init` puts the leafnode port 3200 above the client port. */
-async function freePortWithLeaf(): Promise<number> {
+export async function freePortWithLeaf(): Promise<number> {
   const port = await freePort();
   return freePort(port + 3200).then(() => port, freePortWithLeaf);
 }

@@ -4,33 +4,28 @@
  * engine and not replayed. All nodes end at once, and this build's nodes start on their directories.
  */
 import t from '#tap';
-import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { connectTo } from './doors.js';
 import { untilLevel } from './feature-level.js';
-import { storeFeatures } from './features/index.js';
+import { startReleased, storeFeatures } from './features/index.js';
 import { presentBuild, releasedBuild, releases } from './releases.js';
 import { untilTrimmed } from './replacement.js';
-import { differences, foundingBuckets, store } from './stored-data.js';
+import { differences, store } from './stored-data.js';
 
-t.setTimeout(hangGuardMs);
-
+/** A single node has no peer that could repair what it fails to read. */
 const endings = [
-  { engine: 'rocksdb', signal: 'SIGKILL' },
-  { engine: 'rocksdb', signal: 'SIGTERM' },
-  { engine: 'classic-level', signal: 'SIGKILL' },
+  { nodes: 3, engine: 'rocksdb', signal: 'SIGKILL' },
+  { nodes: 1, engine: 'rocksdb', signal: 'SIGTERM' },
+  { nodes: 1, engine: 'classic-level', signal: 'SIGKILL' },
 ] as const;
 
 // Each case waits for TTLs and a lease to expire for most of its time.
 t.jobs = endings.length;
 
 for (const release of releases) {
-  for (const { engine, signal } of endings) {
+  for (const { nodes, engine, signal } of endings) {
     t.test(`this build opens what release ${release.version} on ${engine} leaves after ${signal}`, async (t) => {
       const [released, present] = [await releasedBuild(release), await presentBuild()];
-      const settings = { buckets: foundingBuckets, wal: { segmentBytes: 65_536 }, engine: { type: engine } };
-      const cluster = await TestCluster.start({ kvd: released.kvd, settings });
-      t.teardown(() => cluster.stop());
+      const cluster = await startReleased(t, released, { nodes, engine });
       const checkFeatures = await storeFeatures(t, cluster, released);
       const writer = await connectTo(cluster.nats.url, released);
       t.teardown(() => writer.close());
@@ -38,7 +33,7 @@ for (const release of releases) {
       await untilTrimmed(cluster, writer);
       await Promise.all(cluster.nodeIds.map((id) => cluster.signal(id, signal)));
 
-      cluster.kvd = present.kvd;
+      cluster.kvd = undefined;
       for (const id of cluster.nodeIds) cluster.startNode(id);
       await cluster.untilLed();
       const reader = await connectTo(cluster.nats.url, released);

@@ -64,6 +64,8 @@ export function maskKeyAnswer(value: unknown, name = ''): unknown {
   return isPassing(name, value) ? 'a number' : value;
 }
 
+const isIdentity = (value: unknown): boolean => typeof value === 'string' && /^[0-9a-f]{16}$/.test(value);
+
 /**
  * Reduces a response about nodes and shards to its shape, because numbers and leaders change all the time. A list is
  * reduced to the fields of its members.
@@ -71,6 +73,10 @@ export function maskKeyAnswer(value: unknown, name = ''): unknown {
 export function maskState(value: unknown, name = ''): unknown {
   if (value === null || value === undefined) return anything;
   if (Array.isArray(value)) return value.length === 0 ? anything : value.map((each) => maskState(each)).reduce(merged);
+  if (isIdentity(value)) return 'an identity';
+  // The map has the identities of buckets by their ids, and a bucket that is created again gets another id.
+  if (isFields(value) && name === 'buckets' && Object.values(value).some(isIdentity))
+    return maskState(Object.values(value));
   if (isFields(value)) return mapFields(value, maskState);
   if (typeof value !== 'string') return typeof value;
   if (isMessage(name)) return maskMessage(value);

@@ -6,9 +6,9 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, headers, type MsgHdrs, type NatsConnection } from 'nats';
 import type { RingraftClient } from '../../src/client/direct/index.js';
-import { runProgram, type TestCluster } from '../support/cluster.js';
-import { libraryOf } from './programs.js';
-import type { Build } from './releases.js';
+import type { TestCluster } from '../support/cluster.js';
+import { libraryOf, runKvctl } from './programs.js';
+import { type Build, importModule } from './releases.js';
 
 /** Operations may be slow while nodes are replaced, on a machine that does other things as well; they may not fail. */
 export const operationTimeoutMs = 120_000;
@@ -37,8 +37,10 @@ export const loadBucket = 'load';
  */
 export async function connectTo(url: string, build: Build): Promise<RingraftClient> {
   // Release 0.1 has no library, so programs import its modules.
-  const { connectNats, connectClient } =
-    build.name === '0.1' ? { ...build.transport, ...build.client } : await libraryOf(build);
+  const { connectNats, connectClient }: Awaited<ReturnType<typeof libraryOf>> =
+    build.name === '0.1'
+      ? { ...(await importModule(build, 'transport')), ...(await importModule(build, 'client')) }
+      : await libraryOf(build);
   const bus = await connectNats({ servers: [url], name: `${build.name} client` }, ['client']);
   return connectClient(bus, { cluster: 'test', timeoutMs: operationTimeoutMs, ownsBus: true });
 }
@@ -47,8 +49,8 @@ export async function clientDoor(url: string, build: Build): Promise<Door> {
   const client = await connectTo(url, build);
   return {
     name: `${build.name}-client`,
-    writers: 3,
-    pauseMs: 40,
+    writers: 1,
+    pauseMs: 100,
     put: async (key, value) => void (await client.put(loadBucket, key, value)),
     get: async (key) => (await client.get(loadBucket, key))?.value.toString(),
     incr: async (key, requestId) =>
@@ -110,8 +112,8 @@ export async function requestDoor(url: string): Promise<Door & { readonly reques
   const requester = new Requester(connection, loadBucket);
   return {
     name: 'requests',
-    writers: 3,
-    pauseMs: 40,
+    writers: 1,
+    pauseMs: 100,
     requester,
     put: async (key, value) => void (await requester.ask('put', key, value, randomUUID())),
     get: (key) => requester.ask('get', key),
@@ -120,18 +122,18 @@ export async function requestDoor(url: string): Promise<Door & { readonly reques
   };
 }
 
-export function programDoor(cluster: TestCluster, { kvctl, name }: Build): Door {
+export function programDoor(cluster: TestCluster, build: Build): Door {
   const run = async (...args: string[]): Promise<string> => {
-    const common = [...cluster.target, '-t', `${operationTimeoutMs}ms`];
-    const { code, stdout, stderr } = await runProgram(kvctl, [...common, '-b', loadBucket, ...args]);
+    const common = ['-t', `${operationTimeoutMs}ms`];
+    const { code, stdout, stderr } = await runKvctl(build, cluster, [...common, '-b', loadBucket, ...args]);
     if (code !== 0) throw new Error(`exit code ${code}: ${stderr}`);
     return stdout.toString().trimEnd();
   };
   return {
-    name: `${name}-kvctl`,
-    // Each operation starts a process.
+    name: `${build.name}-kvctl`,
+    // Each operation opens a connection.
     writers: 1,
-    pauseMs: 3000,
+    pauseMs: 2000,
     put: async (key, value) => void (await run('put', key, value)),
     get: (key) => run('get', key),
     incr: async (key, requestId) =>

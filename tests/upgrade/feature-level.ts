@@ -4,16 +4,14 @@
  */
 import { readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import { levelOf } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
-import { connectTo } from './doors.js';
 import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
-import { replaceNode, until, untilWell } from './replacement.js';
+import { until, untilWell } from './replacement.js';
 
 const levelNow = async (client: RingraftClient): Promise<number> => levelOf((await client.map()).map);
 
@@ -23,9 +21,6 @@ export const untilLevel = (cluster: TestCluster, client: RingraftClient, wanted:
     return level === wanted ? undefined : `it is ${level}`;
   });
 
-/** Time enough for a manager to raise the level, if it wrongly would. */
-const watchedMs = 5000;
-
 async function kvctl(cluster: TestCluster, build: Build, ...args: string[]) {
   const { code, stdout, stderr } = await runKvctl(build, cluster, ['--timeout', '60s', ...args]);
   return { code, text: `${stdout}${stderr}` };
@@ -33,34 +28,8 @@ async function kvctl(cluster: TestCluster, build: Build, ...args: string[]) {
 
 type Builds = { readonly released: Build; readonly present: Build };
 
-/** Takes a cluster of three released nodes, and leaves it with this build's nodes, on the newest level. */
-export async function judgeFeatureLevel(t: Test, cluster: TestCluster, { released, present }: Builds): Promise<void> {
-  const client = await connectTo(cluster.nats.url, present);
-  t.teardown(() => client.close());
-  await untilLevel(cluster, client, released.level);
-  // n1 is the preferred manager, and a manager of release 0.1 cannot hold a level.
-  for (const id of ['n1', 'n2']) await replaceNode(cluster, id, present);
-  await sleep(watchedMs);
-  t.equal(await levelNow(client), released.level, 'as long as one node is a released one');
-
-  await until('the level is held', cluster, async () => {
-    const { code, text } = await kvctl(cluster, present, 'cluster', 'set', `level=${released.level}`);
-    return code === 0 ? undefined : text;
-  });
-  await replaceNode(cluster, 'n3', present);
-  await sleep(watchedMs);
-  t.equal(await levelNow(client), released.level, 'and as long as it is held');
-  await replaceNode(cluster, 'n3', released);
-  t.equal(await levelNow(client), released.level, 'a released node can come back');
-  await replaceNode(cluster, 'n3', present);
-
-  const freed = await kvctl(cluster, present, 'cluster', 'set', 'level=newest');
-  t.equal(freed.code, 0, freed.text);
-  await untilLevel(cluster, client, newestFeatureLevel);
-  await judgeRefusals(t, cluster, { released, present }, client);
-}
-
-async function judgeRefusals(
+/** Takes an upgraded cluster on the newest level, and starts released nodes where they must not run. */
+export async function checkReleaseIsKeptOut(
   t: Test,
   cluster: TestCluster,
   { released, present }: Builds,
@@ -101,7 +70,7 @@ async function judgeRefusals(
   }
   rmSync(directory, { recursive: true });
   renameSync(`${directory} of before`, directory);
-  cluster.kvd = present.kvd;
+  cluster.kvd = undefined;
   cluster.startNode('n3');
   await untilWell(cluster, present);
 }

@@ -7,14 +7,12 @@ import { join } from 'node:path';
 import t from '#tap';
 import { packageRoot } from '../../src/base/index.js';
 import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 
-t.setTimeout(hangGuardMs);
 const backups = join(packageRoot(), 'tests', 'backups');
 const expected = (name: string): string => readFileSync(join(backups, 'expected', name), 'utf8');
 
 t.test('a stored backup in the format of release 0.2 is restored whole', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 1, shards: 3 });
+  const cluster = await TestCluster.start({ nodes: 1, shards: 3, inProcess: true });
   t.teardown(() => cluster.stop());
   const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);
   const first = join(backups, 'first');

@@ -11,7 +11,7 @@ import type { Programs } from './features/feature.js';
 import { lockOptions } from './features/locks.js';
 
 const counters = ['guarded/a', 'guarded/b', 'guarded/c'];
-const holdMs = 100;
+const holdMs = 300;
 /** Per client. It bounds the load however long the upgrade takes. */
 const maxTurns = 2000;
 

@@ -19,7 +19,7 @@ async function programOf(build: Build): Promise<KvctlProgram> {
   const adapters = await (build.name === '0.1'
     ? importModule(build, 'cli', 'connect.js')
     : importModule(build, 'connection'));
-  return (args, io) => run(args, io, { ...adapters, version });
+  return (args, io) => run(args, io, { ...adapters, connectApplication: adapters.connectForChanges, version });
 }
 
 export const runKvctl = async (

@@ -3,13 +3,10 @@
  * Method: both sides are read from the builds in the same way. Changes that are made on purpose show that the comparison can fail.
  */
 import t from '#tap';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { presentBuild, releasedBuild, releases } from './releases.js';
 import { compareDeclarations } from './surface/declarations.js';
 import { describedNames, type EntryPoint, entryPointsOf, type Names } from './surface/described-names.js';
 import { servedNames } from './surface/served-names.js';
-
-t.setTimeout(hangGuardMs);
 
 const missing = (released: Names, present: Names = []): Names =>
   [...new Set(released)].filter((name) => !present.includes(name));
@@ -26,9 +23,17 @@ for (const release of releases) {
       t.ok(names.length > 0, `${new Set(names).size} ${kind}`);
       t.same(missing(names, presentNames[kind]), [], 'none of them is missing');
     }
-    for (const [name, { declarations, module }] of await entryPointsOf(released)) {
-      const today = presentEntries.get(name)?.declarations ?? 'export {};';
-      const [verdict] = compareDeclarations([{ released: declarations, present: today, values: Object.keys(module) }]);
+    const entries = [...(await entryPointsOf(released))];
+    const verdicts = compareDeclarations(
+      entries.map(([name, { declarations, module }]) => ({
+        name: name.split('/')[1] ?? 'index',
+        released: declarations,
+        present: presentEntries.get(name)?.declarations ?? 'export {};',
+        values: Object.keys(module),
+      })),
+    );
+    for (const [at, [name]] of entries.entries()) {
+      const verdict = verdicts[at];
       t.ok(verdict?.comparedExports, `${verdict?.comparedExports} declarations of ${name}`);
       t.same(verdict?.breaks, [], 'all of them are compatible');
     }
@@ -78,6 +83,8 @@ t.test('additions pass, and breaks are judged by the direction in which values f
     ["m(): 'a' | 'b'", "m(): 'a' | 'c'", '.m(): lost "b"'],
     ['m(): { a: 1 } | { b: 1 }', 'm(): { a: 1 } | { b: 2 }', '.m().b: removed'],
     ['m(on: (a: 1) => void): void', 'm(on: (a: number) => void): void', '.m(on)(a): was 1, is number'],
+    ['private a; m(): [first: C]', 'private a; m(): [first: C]'],
+    ['m(): [first: string]', 'm(): [first: number]', '.m(): was string, is number'],
     ['m<A, B>(a: A, b: B): A', 'm<A, B>(a: A, b: B): B', '.m(): was A, is B'],
   ];
   const declare = (members: string): string => `export declare class C { ${members} }`;

@@ -13,7 +13,8 @@ import { Recording } from './recording.js';
 import type { Build } from './releases.js';
 import { order } from './stored-data.js';
 
-export async function recordAnswers(cluster: TestCluster, build: Build): Promise<Recording> {
+/** `build` has the programs, which use only the features of `level`. */
+export async function recordAnswers(cluster: TestCluster, build: Build, level = build.level): Promise<Recording> {
   const recording = new Recording();
   const { url } = cluster.nats;
   const client = await connectTo(url, build);
@@ -29,7 +30,7 @@ export async function recordAnswers(cluster: TestCluster, build: Build): Promise
       await ask(bucket);
       await order(client, { op: 'removeBucket', name: bucket });
     }
-    if (build.name !== '0.1') await recordFeatures({ cluster, client, connection, build }, recording);
+    if (build.name !== '0.1') await recordFeatures({ cluster, client, connection, build, level }, recording);
   } finally {
     await connection.close();
     await client.close();

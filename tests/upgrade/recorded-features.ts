@@ -1,5 +1,6 @@
-/** Plain requests and kvctl commands that release 0.2 added: history, indexes, leases, transactions, watches, leaderless buckets. */
+/** Plain requests and kvctl commands that releases after 0.1 added. */
 import type { NatsConnection } from 'nats';
+import { supports } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { headingOf, jsonIn, maskKeyAnswer, maskState } from './comparison.js';
@@ -14,6 +15,8 @@ type Parts = {
   readonly client: RingraftClient;
   readonly connection: NatsConnection;
   readonly build: Build;
+  /** The feature level of the release whose features are used. */
+  readonly level: number;
 };
 
 const buckets = [
@@ -57,14 +60,37 @@ const keyCommands = [
 /** Their fields, headings and exit codes are compared. */
 const stateCommands = ['node ready --wait', 'shard split 99', 'cluster grow-shards 2', 'mirror status'];
 
-async function recordCommands({ cluster, build }: Parts, recording: Recording): Promise<void> {
-  for (const [at, command] of [...keyCommands, ...stateCommands].entries()) {
+/** The commands on keys that release 0.3 added. */
+const laterKeyCommands = [
+  '-b Ordered put order.1.open a --ttl 1h',
+  '-b Ordered put order.1.open b --keep-ttl',
+  '-b Ordered ttl order.1.open',
+  '-b Ordered put order.2.paid c',
+  '-b Ordered scan --filter order.*.open',
+  '-b Ordered count --snapshot',
+  '-b Ordered get --prefix order.2',
+  '-b Ordered del order.2.paid --purge',
+  '-b Ordered history order.2.paid',
+  'bucket create Ordered --ordered --history 3 --if-missing',
+  'bucket config Ordered --description steps',
+  'bucket info Ordered',
+  '-b members edit shapes [{"op":"add","members":["round","square"]}]',
+  '-b members members shapes -R 3',
+  '-b members scan --snapshot',
+];
+
+async function recordCommands(
+  { cluster, build }: Parts,
+  recording: Recording,
+  commands: readonly string[],
+): Promise<void> {
+  for (const [at, command] of commands.entries()) {
     const { code, stdout, stderr } = await runKvctl(build, cluster, [...command.split(' '), '-t', '60s', '-o', 'json']);
     const printed = stdout.toString();
     const answer = jsonIn(printed) ?? headingOf(printed);
     const isState = stateCommands.includes(command) || command.startsWith('bucket');
     recording.add(
-      `kvctl of 0.2 ${at} ${command}`,
+      `kvctl of features ${at} ${command}`,
       isState ? { code, answer: maskState(answer) } : maskKeyAnswer({ code, answer, said: code === 0 ? '' : stderr }),
     );
   }
@@ -103,9 +129,25 @@ async function recordRequests(requests: Requests): Promise<void> {
   await requests.json('enable', { key: 'sizes' }, 'members');
 }
 
+/** Release 0.3 added these. */
+async function recordLaterFeatures(parts: Parts, recording: Recording): Promise<void> {
+  await order(parts.client, { op: 'createBucket', name: 'Ordered', ordered: true, history: 3 });
+  await recordCommands(parts, recording, laterKeyCommands);
+  const requests = new Requests(parts.connection, recording, parts.build, 'Ordered');
+  await requests.json('put', { key: 'order.1.open', value: 'd', keepTtl: true });
+  await requests.json('scan', { filter: 'order.>', snapshot: true });
+  await requests.json('scan', { filter: 'order/*' });
+  await requests.raw('count', 'order', { headers: { 'Kv-Filter': 'order.*.open', 'Kv-Snapshot': 'true' } });
+  await requests.json('watch', { since: '1' });
+  await requests.json('watch', { since: '99' });
+  await requests.json('edit', { key: 'shapes', changes: [{ op: 'remove', members: ['round'] }] }, 'members');
+  await order(parts.client, { op: 'removeBucket', name: 'Ordered' });
+}
+
 export async function recordFeatures(parts: Parts, recording: Recording): Promise<void> {
   for (const bucket of buckets) await order(parts.client, { op: 'createBucket', ...bucket });
-  await recordCommands(parts, recording);
+  await recordCommands(parts, recording, [...keyCommands, ...stateCommands]);
   await recordRequests(new Requests(parts.connection, recording, parts.build, 'records'));
+  if (supports(parts.level, 'orderedBuckets')) await recordLaterFeatures(parts, recording);
   for (const { name } of buckets) await order(parts.client, { op: 'removeBucket', name });
 }

@@ -2,9 +2,10 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { headers, type Msg, type MsgHdrs, type NatsConnection } from 'nats';
+import type * as proto from '../../src/protocol/proto/index.js';
 import { maskKeyAnswer, maskState } from './comparison.js';
 import type { Recording } from './recording.js';
-import type { Build } from './releases.js';
+import { type Build, importModule } from './releases.js';
 
 type Given = { readonly body?: string | Uint8Array; readonly headers?: Readonly<Record<string, string>> };
 
@@ -84,7 +85,7 @@ export class Requests {
 
   /** Bucket in the subject, protobuf, written and read by the released schema: that is what programs have. */
   async protobuf(operation: string, fields: object): Promise<void> {
-    const { messages } = this.build.proto;
+    const { messages }: typeof proto = await importModule(this.build, 'proto');
     const [request, answer] =
       operation === 'batch'
         ? [messages.KvBatchRequest, messages.KvBatchAnswer]

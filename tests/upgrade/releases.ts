@@ -5,9 +5,6 @@
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { newestFeatureLevel, packageRoot } from '../../src/base/index.js';
-import type * as clientModule from '../../src/client/direct/index.js';
-import type * as protoModule from '../../src/protocol/proto/index.js';
-import type * as transportModule from '../../src/protocol/transport/index.js';
 import { buildRelease } from './release-builder.js';
 
 export type Release = {
@@ -24,7 +21,7 @@ export const releases = [
   { version: '0.3', commit: '3ce372737c6cd8be8ad296daab79b616cbc637cb', level: 15 },
 ] as const satisfies readonly Release[];
 
-/** A whole build of Ringraft: its programs, and its modules as a program would import them. */
+/** A whole build of Ringraft. */
 export type Build = {
   readonly name: Release['version'] | 'present';
   /** The highest feature level that its nodes support. */
@@ -33,9 +30,6 @@ export type Build = {
   readonly root: string;
   readonly kvd: string;
   readonly kvctl: string;
-  readonly client: typeof clientModule;
-  readonly transport: typeof transportModule;
-  readonly proto: typeof protoModule;
 };
 
 /** Releases 0.1 and 0.2 have these modules directly in `src`. */
@@ -58,11 +52,9 @@ export function importModule({ name, root }: Pick<Build, 'name' | 'root'>, modul
   return import(pathToFileURL(join(root, 'dist', 'src', folder, file)).href);
 }
 
-async function buildIn(root: string, name: Build['name'], level: number): Promise<Build> {
-  const load = (module: ModuleName) => importModule({ name, root }, module);
-  const [client, transport, proto] = await Promise.all([load('client'), load('transport'), load('proto')]);
+function buildIn(root: string, name: Build['name'], level: number): Build {
   const bin = join(root, 'dist', 'bin');
-  return { name, level, root, kvd: join(bin, 'kvd.js'), kvctl: join(bin, 'kvctl.js'), client, transport, proto };
+  return { name, level, root, kvd: join(bin, 'kvd.js'), kvctl: join(bin, 'kvctl.js') };
 }
 
 /** The first call builds the release into `.build`. Several processes may call it at once. */
@@ -71,6 +63,6 @@ export const releasedBuild = async (release: Release): Promise<Build> =>
 
 /** `RINGRAFT_KVD` names another kvd, as in all tests: a build that is broken on purpose must fail. */
 export async function presentBuild(): Promise<Build> {
-  const build = await buildIn(packageRoot(), 'present', newestFeatureLevel);
+  const build = buildIn(packageRoot(), 'present', newestFeatureLevel);
   return { ...build, kvd: process.env.RINGRAFT_KVD ?? build.kvd };
 }

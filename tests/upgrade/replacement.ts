@@ -5,7 +5,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { NodeStatus } from '../../src/protocol/wire/index.js';
-import { areLeadersBalanced } from '../../src/tools/health/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
@@ -43,21 +42,12 @@ export async function replaceNode(cluster: TestCluster, id: string, build: Build
   cluster.kvd = build.kvd;
   cluster.startNode(id);
   // A manager that has not noticed the node's absence reports a healthy cluster before the new process runs.
-  await until(`${id} serves`, cluster, async () => (cluster.logOf(id).includes('"serving"') ? undefined : 'it starts'));
+  await cluster.untilLogged(id, '"serving"');
   await untilWell(cluster, build);
   return code;
 }
 
 const replicaOn = ({ shards }: NodeStatus, shardId: number) => shards.find((shard) => shard.shardId === shardId);
-
-/** Waits until every shard is led by its preferred node. A healthy cluster may still be transferring leaderships. */
-export const untilLeadersReturned = (cluster: TestCluster, client: RingraftClient): Promise<void> =>
-  until('every shard is led by its preferred node', cluster, async () => {
-    const { map } = await client.map();
-    const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
-    const nodes = statuses.map((status) => ({ id: status.nodeId, state: 'up', status }) as const);
-    return areLeadersBalanced({ map, nodes }) ? undefined : 'another node leads some';
-  });
 
 /**
  * Returns a shard that `leader` leads, after a transfer if necessary. It picks one that prefers this node, because
@@ -82,7 +72,7 @@ const maxCopyAttempts = 4;
 export async function copyReplica(cluster: TestCluster, client: RingraftClient, copy: Copy): Promise<void> {
   for (let attempt = 0; attempt < maxCopyAttempts; attempt++) {
     if (await tryCopy(cluster, client, copy)) return;
-    await untilLeadersReturned(cluster, client);
+    await cluster.untilSettled();
   }
   throw new Error(`${copy.from} lost its leadership during each of ${maxCopyAttempts} copies to ${copy.to}`);
 }

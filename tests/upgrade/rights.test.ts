@@ -12,14 +12,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, type NatsConnection, nkeyAuthenticator } from 'nats';
 import t, { type Test } from '#tap';
+import { supports } from '../../src/base/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
-import { type RunResult, runProgram } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
-import { findNatsBinary, freePort } from '../support/nats-server.js';
+import { runProgram } from '../support/cluster.js';
+import { kvctl } from '../support/kvctl.js';
+import { findNatsBinary } from '../support/nats-server.js';
+import { freePortWithLeaf } from '../support/secure-cluster.js';
 import { until } from '../support/until.js';
 import { presentBuild, type Release, releasedBuild, releases } from './releases.js';
-
-t.setTimeout(hangGuardMs);
 
 /** Returns `permitted`, or the server's error for a message to the subject. */
 async function verdict(user: NatsConnection, subject: string): Promise<string> {
@@ -42,13 +42,12 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
   const root = mkdtempSync(join(tmpdir(), 'ringraft rights '));
   t.teardown(() => rmSync(root, { recursive: true, force: true }));
   const keys = join(root, 'keys');
-  const run = (kvctl: string, ...args: string[]): Promise<RunResult> =>
-    runProgram(kvctl, ['init', '--secure', keys, ...args], { cwd: root, env: { NO_COLOR: '1' } });
-  const port = await freePort();
+  const port = await freePortWithLeaf();
   const apps = ['--app', 'shop:orders,stock', '--app', 'web:carts.web.>'];
   const hasDomain = release.version !== '0.1';
   if (hasDomain) apps.push('--jetstream-domain', 'store');
-  t.equal((await run(released.kvctl, ...apps, '--port', String(port))).code, 0);
+  const init = ['init', '--secure', keys, ...apps, '--port', String(port)];
+  t.equal((await runProgram(released.kvctl, init, { cwd: root })).code, 0);
 
   const path = join(keys, 'nats-server.conf');
   const own = '    { user: ops, password: "of ops", permissions: { publish: ["ops.>"], subscribe: ["_INBOX.>"] } }\n';
@@ -92,16 +91,20 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
   const shop = await client('app-shop');
   const ofBoth = 'kv.txn.+.orders.stock';
   const withForeign = ['kv.txn.+.orders.payroll', 'kv.txn.+.carts.orders.+.web.*.>', `${ofBoth}.users`];
-  for (const subject of [ofBoth, ...withForeign]) {
+  const hasWildcards = !supports(release.level, 'scopedTransactions');
+  t.equal(await verdict(shop, ofBoth), hasWildcards ? 'PERMISSIONS_VIOLATION' : 'permitted', ofBoth);
+  t.equal(await verdict(web, ofBoth), 'PERMISSIONS_VIOLATION', ofBoth);
+  for (const subject of withForeign) {
     for (const user of [shop, web]) t.equal(await verdict(user, subject), 'PERMISSIONS_VIOLATION', subject);
   }
   const foreignWrite = '$JS.store.API.$KV.payroll.KV_orders.1';
-  if (hasDomain) t.equal(await verdict(shop, foreignWrite), 'permitted', 'the wildcard of release 0.2');
+  const foreignBefore = release.version === '0.2' ? 'permitted' : 'PERMISSIONS_VIOLATION';
+  t.equal(await verdict(shop, foreignWrite), foreignBefore, 'only release 0.2 has a wildcard in the domain');
 
-  const refreshed = await run(present.kvctl, '--refresh');
+  const refreshed = await kvctl(['init', '--secure', keys, '--refresh']);
   t.equal(refreshed.code, 0, refreshed.stderr);
   const told = refreshed.stdout.toString();
-  t.match(told, 'app-shop no longer has the wildcards: kv.*.orders kv.*.orders.>');
+  if (hasWildcards) t.match(told, 'app-shop no longer has the wildcards: kv.*.orders kv.*.orders.>');
   if (lacksWatches) {
     t.match(told, /app-web may also publish: .*kv\.watch\.carts\.web\.>/);
     t.match(told, /nats-server --signal reload/);
@@ -141,7 +144,7 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
     'no line is gone but the wildcards',
   );
   t.strictSame(rest(), restBefore, 'and no other file has changed');
-  const again = await run(present.kvctl, '--refresh');
+  const again = await kvctl(['init', '--secure', keys, '--refresh']);
   t.equal(again.code, 0);
   t.match(again.stdout.toString(), 'nothing to change');
 }

@@ -7,22 +7,16 @@
  * or TIMEOUT, and is sent again.
  */
 import t, { type Test } from '#tap';
-import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
+import type { TestCluster } from '../support/cluster.js';
 import { clientDoor, connectTo, programDoor, requestDoor } from './doors.js';
 import { untilLevel } from './feature-level.js';
 import { connectPrograms } from './features/feature.js';
-import { storeFeatures } from './features/index.js';
+import { startReleased, storeFeatures } from './features/index.js';
 import { UpgradeLoad } from './load.js';
 import { LockContention } from './lock-contention.js';
 import { type Build, presentBuild, type Release, releasedBuild, releases } from './releases.js';
 import { copyReplica, passLeadership, replaceNode, untilTrimmed } from './replacement.js';
-import { differences, foundingBuckets, store } from './stored-data.js';
-
-t.setTimeout(hangGuardMs);
-
-/** The minimum segment size, so that logs are trimmed and replicas can be made from snapshots alone. */
-const settings = { buckets: foundingBuckets, wal: { segmentBytes: 65_536 } };
+import { differences, store } from './stored-data.js';
 
 /** Starts the contention, and returns the function that ends and checks it. */
 async function contendForLock(t: Test, cluster: TestCluster, builds: readonly Build[]): Promise<() => Promise<void>> {
@@ -38,8 +32,7 @@ async function contendForLock(t: Test, cluster: TestCluster, builds: readonly Bu
 
 async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
   const [released, present] = [await releasedBuild(release), await presentBuild()];
-  const cluster = await TestCluster.start({ kvd: released.kvd, settings });
-  t.teardown(() => cluster.stop());
+  const cluster = await startReleased(t, released);
   const { url } = cluster.nats;
   const client = await connectTo(url, released);
   t.teardown(() => client.close());

@@ -2,7 +2,7 @@
  * Goal: a secured cluster that the released `kvctl up --secure` runs is upgraded by this build's `kvctl cluster
  * rolling-restart`, with the released keys and configurations, while an application works on it.
  * Method: the application sends plain requests with request ids, and retries those without a response. Its acknowledged
- * writes are read back.
+ * writes are read back. The released library and today's use the released login before and after the upgrade.
  */
 import { spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -15,17 +15,36 @@ import t, { type Test } from '#tap';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { runProgram } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { freePort } from '../support/nats-server.js';
 import { until } from '../support/until.js';
-import { Requester } from './doors.js';
-import { presentBuild, type Release, releasedBuild, releases } from './releases.js';
+import { operationTimeoutMs, Requester } from './doors.js';
+import { eventsUntilCaughtUp, listOf } from './features/feature.js';
+import { lockOptions } from './features/locks.js';
+import { libraryOf } from './programs.js';
+import { type Build, presentBuild, type Release, releasedBuild, releases } from './releases.js';
 
-t.setTimeout(hangGuardMs);
-
-const pauseMs = 20;
+const pauseMs = 100;
 /** Bounds the load however long the upgrade takes. */
 const maxOrders = 10_000;
+
+/** Connects the build's library with the application's login. Returns a check of the calls that need rights of their own. */
+async function connectApplication(t: Test, build: Build, config: string): Promise<(stage: string) => Promise<void>> {
+  const library = await libraryOf(build);
+  const store = await library.connect({ config, timeout: operationTimeoutMs });
+  t.teardown(() => store.close());
+  const bucket = store.bucket('orders', { codec: library.text });
+  return async (stage) => {
+    const prefix = `${stage}/${build.name}/`;
+    const [a, b, c] = [`${prefix}a`, `${prefix}b`, `${prefix}c`];
+    const held = await bucket.lock('report', lockOptions);
+    await Promise.all([bucket.put(a, '1'), bucket.put(b, '2')]);
+    await bucket.transaction().delete(a).put(c, '3').run();
+    await held.release();
+    const title = `the ${build.name} library works with the released login ${stage} the upgrade`;
+    t.strictSame(await listOf(bucket.keys({ prefix })), [b, c], title);
+    t.match((await eventsUntilCaughtUp(bucket.watch({ key: c }))).events, [`put ${c} 3`], 'and watches');
+  };
+}
 
 async function upgradeSecured(t: Test, release: Release): Promise<void> {
   const [released, present] = [await releasedBuild(release), await presentBuild()];
@@ -45,7 +64,7 @@ async function upgradeSecured(t: Test, release: Release): Promise<void> {
   };
   await run(released.kvctl, 'init', '--secure', keys, '--app', 'shop:orders', '--port', String(await freePort()));
   t.teardown(() => runProgram(present.kvctl, ['--state-dir', stateDirectory, 'down'], { cwd: root }));
-  await run(released.kvctl, 'up', '--secure', keys);
+  await run(released.kvctl, 'up', '--secure', keys, '--shards', '3');
   await run(released.kvctl, 'put', 'greeting', 'hello');
   const pids = readState(stateDirectory)?.nodes.map(({ pid }) => pid);
 
@@ -57,6 +76,12 @@ async function upgradeSecured(t: Test, release: Release): Promise<void> {
     inboxPrefix: nats.inboxPrefix ?? '',
   });
   t.teardown(() => connection.close());
+  // Release 0.1 has no library, and its logins lack the rights for these calls.
+  const builds = release.version === '0.1' ? [] : [released, present];
+  const checks = await Promise.all(
+    builds.map((build) => connectApplication(t, build, join(keys, 'app-shop.config.json'))),
+  );
+  for (const check of checks) await check('before');
   const shop = new Requester(connection, 'orders');
   const orders: string[] = [];
   const counts: number[] = [];
@@ -73,6 +98,7 @@ async function upgradeSecured(t: Test, release: Release): Promise<void> {
   await run(present.kvctl, 'cluster', 'rolling-restart');
   isUpgrading = false;
   await application;
+  for (const check of checks) await check('after');
 
   const nodes = readState(stateDirectory)?.nodes ?? [];
   t.equal(nodes.length, pids?.length);

@@ -1,6 +1,6 @@
 /**
  * The kinds of data that every release can store, and what a client reads of them. A later client must read the same, whichever
- * build it and the nodes are of. `features/` adds the kinds that came with release 0.2.
+ * build it and the nodes are of. `features/` adds the kinds that came with later releases.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -29,7 +29,7 @@ const turnovers = 6;
 const keysTurnedOver = 400;
 
 /** Long enough to be read before the upgrade, short enough to end during it. */
-export const shortTtlMs = 20_000;
+export const shortTtlMs = 10_000;
 
 const maxOrderTries = 100;
 const orderPauseMs = 100;

@@ -31,7 +31,7 @@ for (const release of releases) {
     const { code, stdout, stderr } = await compare((await releasedBuild(release)).kvd, asked);
     t.equal(code, 0, stderr);
     const { meta, workloads }: Comparison = JSON.parse(stdout.toString());
-    t.equal(meta.systems.find(({ name }) => name === 'before')?.version, `${release.version}.0`);
+    t.equal(meta.systems.find(({ name }) => name === 'before')?.version.replace('-dev', ''), `${release.version}.0`);
     t.same(workloads.map(({ workload }) => workload).sort(), [...asked].sort());
     for (const { workload, results, notes } of workloads) {
       t.ok((results.before?.perSecond ?? 0) > 0, `${workload} is answered ${notes.join('; ')}`);

@@ -8,18 +8,29 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Test } from 'tap';
-import { allNew, TestCluster } from '../../support/cluster.js';
+import { supports } from '../../../src/base/index.js';
+import { TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 import { operationTimeoutMs } from '../doors.js';
 import { connectPrograms, createBucket, type Feature, outcomeOf, type Programs, type Site } from './feature.js';
 import { historyBucket } from './history.js';
 import { indexedBucket } from './indexes.js';
+import { largePayloads, mebibyteBuckets } from './large-values.js';
 import { leaderlessBuckets } from './leaderless.js';
+import { orderedBucket } from './ordered-buckets.js';
 import { largeBucket } from './value-files.js';
 
 /** Changes between the backups and between the points of the archive. */
 const staged = 'staged';
-const comparedBuckets = [staged, historyBucket, indexedBucket, largeBucket, ...leaderlessBuckets];
+const comparedBuckets = (level: number) => [
+  staged,
+  historyBucket,
+  indexedBucket,
+  largeBucket,
+  ...leaderlessBuckets,
+  ...(supports(level, 'orderedBuckets') ? [orderedBucket] : []),
+  ...(supports(level, 'largeValues') ? mebibyteBuckets : []),
+];
 
 /** Revisions and digests of the values, by key. A restore writes leaderless values anew, so siblings have no order. */
 async function contentsOf({ client }: Programs, bucket: string) {
@@ -31,12 +42,17 @@ async function contentsOf({ client }: Programs, bucket: string) {
   return contents;
 }
 
-const allContentsOf = (programs: Programs) => Promise.all(comparedBuckets.map((name) => contentsOf(programs, name)));
+const lastBackupOf = async ({ client }: Programs) => (await client.nodeStatus('n1')).lastBackup;
 
 async function writeStage({ store }: Programs, stage: number): Promise<void> {
   await store.bucket(staged).put(`added-${stage}`, 'value');
   await store.bucket(staged).put('changed', `stage ${stage}`);
   await store.bucket(staged).delete(`added-${stage - 1}`);
+}
+
+async function restoredAs(target: Programs, name: string, ...args: string[]) {
+  await target.kvctl('backup', 'restore', ...args, '--as', name);
+  return contentsOf(target, name);
 }
 
 /** Runs the released `kvctl backup archive` over two stages; returns a point in time and the contents of each. */
@@ -65,6 +81,9 @@ async function archive(t: Test, { cluster, released }: Site, directory: string) 
 
 export const backups: Feature = async (t, site) => {
   const { cluster, released } = site;
+  const { level } = released.build;
+  const allContentsOf = (programs: Programs) =>
+    Promise.all(comparedBuckets(level).map((name) => contentsOf(programs, name)));
   const directory = join(cluster.directory, 'backups');
   const archived = join(cluster.directory, 'archive');
   const exported = join(cluster.directory, 'export.ndjson.gz');
@@ -76,6 +95,18 @@ export const backups: Feature = async (t, site) => {
   await writeStage(released, 2);
   const incremental = await takeBackup(released);
   t.equal(incremental.base, full.id, 'the release takes a full and an incremental backup');
+  async function checkChain(t: Test, present: Programs, target = present): Promise<void> {
+    await writeStage(present, 5);
+    t.equal((await takeBackup(present)).base, incremental.id, "today's backup builds on that of the release");
+    t.strictSame(
+      await restoredAs(target, 'newest', directory, staged),
+      await contentsOf(present, staged),
+      'and restores',
+    );
+  }
+  // The cases with one node only vary the engine and how it stops, on which the files of the release do not depend.
+  if (cluster.nodeIds.length === 1) return checkChain;
+
   const backedUp = await allContentsOf(released);
   const { versions } = (await released.client.history(historyBucket, 'theme')) ?? {};
   const points = await archive(t, site, archived);
@@ -83,9 +114,12 @@ export const backups: Feature = async (t, site) => {
   const exportedLines = await released.kvctl('export', '-b', largeBucket);
 
   return async (t, present) => {
-    const spare = await TestCluster.start({ kvd: present.build.kvd, nodes: 1, shards: 2 });
+    if (supports(level, 'lastBackup')) {
+      t.match(await lastBackupOf(present), { location: archived }, 'the last good backup is still recorded');
+    }
+    const spare = await TestCluster.start({ nodes: 1, shards: 2, inProcess: true, natsConfig: largePayloads });
     t.teardown(() => spare.stop());
-    await spare.untilLed(allNew);
+    await spare.untilSettled();
     const target = await connectPrograms(t, spare, present.build);
     for (const path of [directory, archived]) t.match(await present.kvctl('backup', 'verify', path), /all as/);
 
@@ -94,21 +128,23 @@ export const backups: Feature = async (t, site) => {
     t.strictSame((await target.client.history(historyBucket, 'theme'))?.versions, versions, 'and the older versions');
     const second = target.client.put(indexedBucket, 'second', '{"email":"p10@example.org"}');
     t.equal(await outcomeOf(second), 'NOT_UNIQUE', 'and the unique index');
-
-    async function restoredAs(name: string, ...args: string[]) {
-      await target.kvctl('backup', 'restore', ...args, '--as', name);
-      return contentsOf(target, name);
+    if (supports(level, 'orderedBuckets')) {
+      const markersOf = async ({ client }: Programs) => (await client.history(orderedBucket, 'b'))?.versions;
+      t.strictSame(await markersOf(target), await markersOf(released), 'and the markers of an ordered bucket');
     }
+
     for (const [index, { at, contents }] of points.entries()) {
-      t.strictSame(await restoredAs(`point-${index}`, archived, staged, '--at', at), contents, `the archive at ${at}`);
+      t.strictSame(
+        await restoredAs(target, `point-${index}`, archived, staged, '--at', at),
+        contents,
+        `the archive at ${at}`,
+      );
     }
 
     await createBucket(target, 'imported');
     await target.kvctl('import', '-b', 'imported', exported);
     t.ok((await target.kvctl('export', '-b', 'imported')) === exportedLines, 'the export is imported whole');
 
-    await writeStage(present, 5);
-    t.equal((await takeBackup(present)).base, incremental.id, "today's backup builds on that of the release");
-    t.strictSame(await restoredAs('newest', directory, staged), await contentsOf(present, staged), 'and restores');
+    await checkChain(t, present, target);
   };
 };

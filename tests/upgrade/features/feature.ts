@@ -1,6 +1,6 @@
 /** What the tests of a single feature's data have in common. */
 import type { Test } from 'tap';
-import type { BucketSettings, Store } from '../../../src/index.js';
+import type { BucketSettings, Store, WatchEvent } from '../../../src/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { connectTo, operationTimeoutMs } from '../doors.js';
 import { libraryOf, runKvctl } from '../programs.js';
@@ -64,6 +64,21 @@ export async function listOf<T>(items: AsyncIterable<T>): Promise<T[]> {
   const list: T[] = [];
   for await (const item of items) list.push(item);
   return list;
+}
+
+type Watch = AsyncIterable<WatchEvent<string>> & { readonly since: string | undefined };
+
+/** One line for each event, and the token after them. Reads on after `caughtUp` until there are `minEvents`. */
+export async function eventsUntilCaughtUp(watch: Watch, minEvents = 0) {
+  const events: string[] = [];
+  let isCaughtUp = false;
+  for await (const event of watch) {
+    if (event.type === 'caughtUp') isCaughtUp = true;
+    else if (event.type === 'reset') events.push(`reset ${event.reason}`);
+    else events.push(`${event.revision} ${event.type} ${event.key}${event.type === 'put' ? ` ${event.value}` : ''}`);
+    if (isCaughtUp && events.length >= minEvents) break;
+  }
+  return { events, since: watch.since };
 }
 
 /** The code of the error, or `succeeded`. */

@@ -40,9 +40,10 @@ async function write(store: Store): Promise<void> {
   await map.enable('anna', { field: 'active' });
 }
 
-export const leaderless: Feature = async (t, { released }) => {
+export const leaderless: Feature = async (t, { cluster, released }) => {
+  const writeQuorum = cluster.nodeIds.length;
   for (const merge of mergeKinds) {
-    await createBucket(released, `merge-${merge}`, { mode: 'leaderless', merge, writeQuorum: 3 });
+    await createBucket(released, `merge-${merge}`, { mode: 'leaderless', merge, writeQuorum });
   }
   await write(released.store);
   // This returns once all replicas are equal, so that no write is still in flight.

@@ -1,8 +1,9 @@
 /**
- * The lease records of the release are migrated: a leased key loses the expiry that its bucket gave it, and a key whose record a restored
- * copy overwrote is on its lease again.
+ * The lease records of release 0.2 are migrated: a leased key loses the expiry that its bucket gave it, and a key whose record a restored
+ * copy overwrote is on its lease again. The records of later releases give the same results.
  */
 import { join } from 'node:path';
+import { supports } from '../../../src/base/index.js';
 import { until } from '../../support/until.js';
 import { createBucket, type Feature } from './feature.js';
 
@@ -15,7 +16,8 @@ export const leaseRecords: Feature = async (t, { cluster, released }) => {
   await createBucket(released, bucket, { ttl: '1h' });
   await released.client.grant(bucket, lease, hourMs);
   const { revision } = await released.client.put(bucket, key, 'here', { lease });
-  t.ok((await released.client.get(bucket, key))?.expiresAtMs, "the release gives a leased key its bucket's TTL");
+  const expires = Boolean((await released.client.get(bucket, key))?.expiresAtMs);
+  t.equal(expires, !supports(released.build.level, 'leaseRecords'), "release 0.2 gives a leased key its bucket's TTL");
   await released.kvctl('backup', 'create', directory);
   await released.kvctl('backup', 'restore', directory, bucket, '--as', copy);
 

@@ -9,7 +9,7 @@ export const lockBucket = 'locks';
 export const lockOptions = { ttl: '1h' };
 
 /** After a failure, the timers of a lock that is still held would keep the process alive, and a waiter would reject unhandled. */
-function releasedAtEnd(t: Test, acquiring: Promise<Held>): Promise<Held> {
+export function releasedAtEnd(t: Test, acquiring: Promise<Held>): Promise<Held> {
   const settled = acquiring.catch(() => undefined);
   // Not awaited: a waiter ends only when its store is closed, and the cluster may be down.
   t.teardown(() => void settled.then((held) => held?.release()).catch(() => {}));

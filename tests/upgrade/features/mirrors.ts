@@ -1,8 +1,9 @@
 /**
- * Mirrors between the upgraded cluster and a second site that stays on the release: one in each direction, and a leaderless bucket
+ * Mirrors between the upgraded cluster and a second site that stays on the release: one of each kind in each direction, and a leaderless bucket
  * that both sites write.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { supports } from '../../../src/base/index.js';
 import { text } from '../../../src/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
@@ -32,6 +33,7 @@ export const mirrors: Feature = async (t, { cluster, released }) => {
   t.teardown(() => oldSite.stop());
   const remote = await connectPrograms(t, oldSite, released.build);
   await untilLevel(oldSite, remote.client, released.build.level);
+  const hasOrdered = supports(released.build.level, 'orderedBuckets');
   for (const [name, source, mirror, from] of [
     ['inbound', remote, released, oldSite],
     ['outbound', released, remote, cluster],
@@ -42,6 +44,11 @@ export const mirrors: Feature = async (t, { cluster, released }) => {
     await mirror
       .kvctl('mirror', 'create', 'shared', '--from', from.nats.url, '--merge', 'set')
       .catch(unlessRepeated(mirror.build));
+    if (!hasOrdered) continue;
+    await createBucket(source, `ordered-${name}`, { ordered: true, history: 3 });
+    await bucketOf(source, `ordered-${name}`).put('key', 'before');
+    await mirror.kvctl('mirror', 'create', `ordered-${name}`, '--from', from.nats.url);
+    await untilHolds(mirror, `ordered-${name}`, { key: 'before' });
   }
   await until('the released client knows the shared bucket', () => bucketOf(released, 'shared').add('tags', 'a'));
   await until('the other site knows the shared bucket', () => bucketOf(remote, 'shared').add('tags', 'b'));
@@ -65,6 +72,12 @@ export const mirrors: Feature = async (t, { cluster, released }) => {
         { added: 'after', kept: 'before', last: 'after' },
         `the ${mirror.build.name} site has followed the ${source.build.name} site`,
       );
+      if (!hasOrdered) continue;
+      await bucketOf(source, `ordered-${name}`).delete('key');
+      await bucketOf(source, `ordered-${name}`).put('key', 'after');
+      await untilHolds(mirror, `ordered-${name}`, { key: 'after' });
+      const versionsAt = async (site: Programs) => (await bucketOf(site, `ordered-${name}`).history('key'))?.versions;
+      t.strictSame(await versionsAt(mirror), await versionsAt(source), 'an ordered mirror has every version');
     }
     await bucketOf(present, 'shared').add('tags', 'c');
     await bucketOf(remote, 'shared').add('tags', 'd');

@@ -20,7 +20,7 @@ async function readKeys(programs: Programs): Promise<readonly (string | undefine
   return (await bucketOf(programs).getMany(keys)).map((entry) => entry?.value);
 }
 
-export const splits: Feature = async (t, { released }) => {
+export const splits: Feature = async (t, { cluster, released }) => {
   await createBucket(released, 'spread');
   await bucketOf(released).putMany(keys.map((key) => [key, key]));
   const half = await splitShard(released, 1);
@@ -40,6 +40,10 @@ export const splits: Feature = async (t, { released }) => {
     await splitShard(released, quarter);
     t.strictSame(await readKeys(released), keys, "today's nodes split such a shard again");
     t.strictSame(await listOf(bucketOf(present).keys()), keys, 'and a scan has each key once');
-    t.equal(await released.kvctl('shard', 'check'), 'the replicas of every shard hold the same\n');
+    const verdict =
+      cluster.nodeIds.length > 1
+        ? 'the replicas of every shard hold the same'
+        : 'there is one replica of each, and it reads well';
+    t.equal(await released.kvctl('shard', 'check'), `${verdict}\n`);
   };
 };

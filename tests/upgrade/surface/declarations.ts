@@ -4,7 +4,7 @@
  * Assignability of whole types cannot say. It rejects equal classes that have private members, accepts a removed optional property,
  * and compares the parameters of methods in both directions. So types are taken apart here, and the compiler judges the parts.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { API, type Project, SymbolFlags, type Symbol as TypeSymbol } from 'typescript/unstable/sync';
@@ -14,6 +14,8 @@ import { TypeComparison } from './type-comparison.js';
 export type DeclarationPair = {
   readonly released: string;
   readonly present: string;
+  /** The base name under which the other pairs import this one. */
+  readonly name?: string;
   /** The exports that exist at run time. A declaration file also declares classes that are exported as types only. */
   readonly values: readonly string[];
 };
@@ -58,13 +60,14 @@ export function compareDeclarations(pairs: readonly DeclarationPair[]): readonly
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-declarations-'));
   const api = new API({ cwd: directory });
   const write = (name: string, text: string): string => {
-    writeFileSync(join(directory, name), text);
+    writeFileSync(join(directory, name), text.replaceAll(/(from '\.\/\w+)\.js'/g, "$1.mjs'"));
     return join(directory, name);
   };
   try {
-    const written = pairs.map(({ released, present, values }, at) => ({
-      released: write(`released-${at}.d.mts`, released),
-      present: write(`present-${at}.d.mts`, present),
+    for (const side of ['released', 'present']) mkdirSync(join(directory, side));
+    const written = pairs.map(({ released, present, values, name }, at) => ({
+      released: write(`released/${name ?? at}.d.mts`, released),
+      present: write(`present/${name ?? at}.d.mts`, present),
       values,
     }));
     const typeRoots = [join(packageRoot(), 'node_modules', '@types')];

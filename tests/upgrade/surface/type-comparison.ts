@@ -14,6 +14,7 @@ import {
   type Type,
   TypeFlags,
   type Symbol as TypeSymbol,
+  type UnionOrIntersectionType,
 } from 'typescript/unstable/sync';
 
 /**
@@ -29,9 +30,10 @@ const opposite = { toProgram: 'fromProgram', fromProgram: 'toProgram', unknown: 
 const at = (step: string, breaks: Breaks): Breaks => breaks.map((found) => `${step}${found}`);
 const shortest = (all: readonly Breaks[]): Breaks | undefined => [...all].sort((a, b) => a.length - b.length)[0];
 
-const membersOf = (type: Type): readonly Type[] => (type.isUnionType() ? type.getTypes() : [type]);
+const partsOf = memoized((type: UnionOrIntersectionType) => type.getTypes());
+const membersOf = (type: Type): readonly Type[] => (type.isUnionType() ? partsOf(type) : [type]);
 const isObject = (type: Type): boolean =>
-  type.isIntersectionType() ? type.getTypes().every(isObject) : type.isObjectType();
+  type.isIntersectionType() ? partsOf(type).every(isObject) : type.isObjectType();
 const isClass = (type: Type): boolean =>
   type.isTypeReference() && ((type.getSymbol()?.flags ?? 0) & SymbolFlags.Class) !== 0;
 const isOptional = ({ flags }: TypeSymbol): boolean => (flags & SymbolFlags.Optional) !== 0;
@@ -63,17 +65,36 @@ function operandsOf(type: Type): readonly Type[] | undefined {
   if (type.isIndexedAccessType()) return [type.getObjectType(), type.getIndexType()];
   if (type.isIndexType()) return [type.getTarget()];
   if (type.isSubstitutionType()) return [type.getBaseType()];
-  return type.isIntersectionType() ? type.getTypes() : undefined;
+  return type.isIntersectionType() ? partsOf(type) : undefined;
+}
+
+/** Each declaration of a tuple with labels is a type of its own. */
+const areTuplesAlike = (one: Type, other: Type): boolean =>
+  one.isTupleType() &&
+  other.isTupleType() &&
+  one.readonly === other.readonly &&
+  String(one.elementFlags) === String(other.elementFlags);
+
+/** Each query is a request to the compiler's process, and the variants of two unions are compared pair by pair. */
+function memoized<Key extends object, Value>(query: (key: Key) => Value): (key: Key) => Value {
+  const known = new WeakMap<Key, Value>();
+  return (key) => {
+    if (!known.has(key)) known.set(key, query(key));
+    return known.get(key) as Value;
+  };
 }
 
 export class TypeComparison {
   private readonly known = new Map<string, Breaks>();
+  private readonly typeOf = memoized((symbol: TypeSymbol) => this.checker.getTypeOfSymbol(symbol) as Type);
+  private readonly textOf = memoized((type: Type) => this.checker.typeToString(type));
+  private readonly indexesOf = memoized((type: Type) => this.checker.getIndexInfosOfType(type));
+  private readonly propertiesOf = memoized((type: Type) => this.publicPropertiesOf(type));
 
   constructor(private readonly checker: Checker) {}
 
   ofSymbols(released: TypeSymbol, present: TypeSymbol, flow: Flow): Breaks {
-    const [before, now] = this.checker.getTypeOfSymbol([released, present]) as [Type, Type];
-    return this.ofTypes(before, now, flow);
+    return this.ofTypes(this.typeOf(released), this.typeOf(present), flow);
   }
 
   ofTypes(released: Type, present: Type, flow: Flow): Breaks {
@@ -98,7 +119,7 @@ export class TypeComparison {
       const [before, now] = [released.getTarget(), present.getTarget()];
       const ofArguments = () =>
         this.ofLists(this.checker.getTypeArguments(released), this.checker.getTypeArguments(present), flow);
-      if (before === now) return ofArguments();
+      if (before === now || areTuplesAlike(before, now)) return ofArguments();
       // Only the library makes instances of its classes, also those that a program hands back to it.
       if (isClass(released) && isClass(present)) return [...ofArguments(), ...this.ofClasses(before, now)];
     }
@@ -110,7 +131,7 @@ export class TypeComparison {
   }
 
   private changed(released: Type, present: Type): Breaks {
-    return [`: was ${this.checker.typeToString(released)}, is ${this.checker.typeToString(present)}`];
+    return [`: was ${this.textOf(released)}, is ${this.textOf(present)}`];
   }
 
   private ofLeaves(released: Type, present: Type, flow: Flow): Breaks {
@@ -129,6 +150,7 @@ export class TypeComparison {
   private ofUnions(released: Type, present: Type, flow: Flow): Breaks {
     const [before, now] = [membersOf(released), membersOf(present)];
     const fits = (one: Type, other: Type): boolean => this.ofTypes(one, other, flow).length === 0;
+    if (before.length === now.length && before.every((type, index) => fits(type, now[index] as Type))) return [];
     // A result may stop being undefined, but a program may name each of its variants.
     const needed = flow === 'fromProgram' ? before : before.filter((type) => variantKind(type) !== undefined);
     const lost = needed.filter((type) => !now.includes(type) && !now.some((other) => fits(type, other)));
@@ -136,7 +158,7 @@ export class TypeComparison {
       return lost.flatMap((type) => {
         const candidates = isObject(type) ? now.filter(isObject) : [];
         const closest = shortest(candidates.map((other) => this.ofTypes(type, other, flow)));
-        return closest ?? [`: lost ${this.checker.typeToString(type)}`];
+        return closest ?? [`: lost ${this.textOf(type)}`];
       });
     }
     if (flow === 'fromProgram') return [];
@@ -156,7 +178,7 @@ export class TypeComparison {
   }
 
   /** The compiler's name of a property whose key is a symbol ends with a number that differs between files. */
-  private propertiesOf(type: Type): ReadonlyMap<string, TypeSymbol> {
+  private publicPropertiesOf(type: Type): ReadonlyMap<string, TypeSymbol> {
     const visible = this.checker.getPropertiesOfType(type).filter(({ valueDeclaration }) => isPublic(valueDeclaration));
     return new Map(visible.map((property) => [property.name.replace(/@\d+$/, ''), property]));
   }
@@ -173,8 +195,8 @@ export class TypeComparison {
       flow === 'fromProgram' &&
       !isOptional(property) &&
       (!before.has(name) || isOptional(before.get(name) as TypeSymbol));
-    const indexes = this.checker.getIndexInfosOfType(present);
-    const ofIndexes = this.checker.getIndexInfosOfType(released).flatMap(({ keyType, valueType }) => {
+    const indexes = this.indexesOf(present);
+    const ofIndexes = this.indexesOf(released).flatMap(({ keyType, valueType }) => {
       const other = indexes.find((index) => index.keyType === keyType);
       return at('[]', other === undefined ? [': removed'] : this.ofTypes(valueType, other.valueType, flow));
     });

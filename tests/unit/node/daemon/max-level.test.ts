@@ -1,4 +1,4 @@
-/** Goal: a limit on a node's feature level is applied as given, or refused. tests/upgrade/way-back.test.ts shows its effect. */
+/** Goal: a limit on a node's feature level is applied as given, or refused. tests/upgrade/stages.test.ts shows its effect. */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { checkMaxLevel, parseDaemonFlags } from '../../../../src/node/daemon/index.js';

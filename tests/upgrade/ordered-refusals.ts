@@ -1,57 +1,48 @@
 /**
- * Goal: release 0.2 cannot damage or misread an ordered bucket. None exists beside a node of that release; its direct client is
- * refused by name and writes nothing; and what it does through the NATS API works.
- * Method: a cluster of the release is upgraded, with the release's library and kvctl connected throughout.
+ * Release 0.2 cannot damage or misread an ordered bucket. None exists beside a node of that release, its direct client is
+ * refused by name and writes nothing, and what it does through the NATS API works.
  */
 import { connect } from 'nats';
-import t from '#tap';
-import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
+import type { Test } from 'tap';
+import type { TestCluster } from '../support/cluster.js';
 import { operationTimeoutMs, Requester } from './doors.js';
-import { untilLevel } from './feature-level.js';
-import { connectPrograms, listOf } from './features/feature.js';
-import { presentBuild, releasedBuild, releases } from './releases.js';
-import { replaceNode, until } from './replacement.js';
+import { connectPrograms, listOf, type Programs } from './features/feature.js';
+import type { Build } from './releases.js';
 
-t.setTimeout(hangGuardMs);
-
-const [releasedCode, presentCode] = [await releasedBuild(releases[1]), await presentBuild()];
-const cluster = await TestCluster.start({ shards: 4, kvd: releasedCode.kvd });
-t.teardown(() => cluster.stop());
-const released = await connectPrograms(t, cluster, releasedCode);
-const present = await connectPrograms(t, cluster, presentCode);
-const nats = await connect({ servers: cluster.nats.url });
-t.teardown(() => nats.close());
 const name = 'ordered';
 
-const bucketNames = async (): Promise<readonly string[]> =>
-  (await present.client.map()).map.buckets.map((bucket) => bucket.name);
-
-t.test('no ordered bucket is created while a node of release 0.2 is in the cluster', async (t) => {
-  const unknownField = /createBucket takes no field "ordered"/;
+/** Connects the programs of both builds for the whole upgrade, and returns the checks for its stages. */
+export async function orderedBucketChecks(t: Test, cluster: TestCluster, releasedCode: Build, presentCode: Build) {
+  const released = await connectPrograms(t, cluster, releasedCode);
+  const present = await connectPrograms(t, cluster, presentCode);
+  const bucketNames = async () => (await present.client.map()).map.buckets.map((bucket) => bucket.name);
   const create = () => present.store.admin.createBucket(name, { ordered: true, history: 5 });
   const refuses = async (when: string, message: RegExp): Promise<void> => {
-    await t.rejects(create(), { code: 'BAD_REQUEST', message }, when);
-    await t.rejects(present.kvctl('bucket', 'create', name, '--ordered'), { message }, `${when}: kvctl`);
-    t.strictSame(await bucketNames(), ['default', 'other'], 'and no bucket of another kind takes its place');
+    const before = await bucketNames();
+    await t.rejects(create(), { code: 'BAD_REQUEST', message }, `no ordered bucket is created ${when}`);
+    await t.rejects(present.kvctl('bucket', 'create', name, '--ordered'), { message }, 'nor by kvctl');
+    t.strictSame(await bucketNames(), before, 'and no bucket of another kind takes its place');
   };
-  await untilLevel(cluster, present.client, releasedCode.level);
-  await refuses('with a released manager', unknownField);
-  for (const id of ['n1', 'n2']) await replaceNode(cluster, id, presentCode);
-  // n3 may be the manager until n1, the preferred one, takes over.
-  await until('the manager is upgraded', cluster, async () => {
-    const outcome = await create().then(() => 'created', String);
-    return unknownField.test(outcome) ? outcome : undefined;
-  });
-  await refuses('with one released node left', /ordered buckets need feature level 15, and the cluster has 14/);
-  await replaceNode(cluster, 'n3', presentCode);
-  await untilLevel(cluster, present.client, presentCode.level);
-  await create();
-  await present.store.admin.createIndex(name, 'number', '$');
-  t.equal((await present.client.put(name, 'kept', '7')).revision, 1, 'after the upgrade it can be created');
-});
+  return {
+    withReleasedManager: () => refuses('with a released manager', /createBucket takes no field "ordered"/),
+    withOneReleasedNode: () =>
+      refuses('with one released node left', /ordered buckets need feature level 15, and the cluster has 14/),
+    async afterUpgrade(): Promise<void> {
+      await create();
+      await present.store.admin.createIndex(name, 'number', '$');
+      t.equal(
+        (await present.client.put(name, 'kept', '7')).revision,
+        1,
+        'after the upgrade an ordered bucket is created',
+      );
+      await t.test('the direct client is refused by name', (t) => checkDirectClient(t, released, present));
+      await t.test('requests of the NATS API work', (t) => checkRequests(t, cluster));
+      await t.test('the released watch lists the keys and gets every change', (t) => checkWatch(t, released, present));
+    },
+  };
+}
 
-t.test('the direct client of release 0.2 is refused by name, and writes nothing', async (t) => {
+async function checkDirectClient(t: Test, released: Programs, present: Programs): Promise<void> {
   const { client } = released;
   const bucket = released.store.bucket(name);
   const only = async <T>(outcomes: Promise<readonly ({ ok: true } | { ok: false; error: T })[]>): Promise<void> => {
@@ -103,9 +94,11 @@ t.test('the direct client of release 0.2 is refused by name, and writes nothing'
   t.equal((await present.client.put(name, 'next', '8')).revision, 2, 'and no revision was taken');
   await client.put('other', 'a', 'free');
   t.equal((await client.get('other', 'a'))?.value.toString(), 'free', 'the client still serves other buckets');
-});
+}
 
-t.test('requests of the NATS API, as release 0.2 knows them, work', async (t) => {
+async function checkRequests(t: Test, cluster: TestCluster): Promise<void> {
+  const nats = await connect({ servers: cluster.nats.url });
+  t.teardown(() => nats.close());
   const requester = new Requester(nats, name);
   await requester.ask('put', 'plain', 'one', 'first');
   await requester.ask('put', 'plain', 'one', 'first');
@@ -122,9 +115,9 @@ t.test('requests of the NATS API, as release 0.2 knows them, work', async (t) =>
     items.map(({ key, value }) => `${key} ${value}`),
     ['json two', 'kept 8', 'plain one'],
   );
-});
+}
 
-t.test('the watch of release 0.2, which uses the NATS API, lists the keys and gets every change', async (t) => {
+async function checkWatch(t: Test, released: Programs, present: Programs): Promise<void> {
   const signal = AbortSignal.timeout(operationTimeoutMs);
   const seen: string[] = [];
   for await (const event of released.store.bucket(name).watch({ prefix: 'json', signal })) {
@@ -135,4 +128,4 @@ t.test('the watch of release 0.2, which uses the NATS API, lists the keys and ge
     await present.client.delete(name, 'json');
   }
   t.strictSame(seen, ['put json two 5', 'caughtUp', 'put json a 7', 'put json b 8', 'delete']);
-});
+}

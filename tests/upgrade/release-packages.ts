@@ -1,0 +1,86 @@
+/**
+ * Fills the `node_modules` of a release with exactly the packages of its lock file. Nearly all of them are installed in this
+ * checkout already, and are linked from there. npm fetches the others.
+ */
+import { execFile } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { copyFileSync, existsSync, linkSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { messageOf, packageRoot } from '../../src/base/index.js';
+
+const maxOutputBytes = 64 << 20;
+
+/** Returns the command's standard output. */
+export async function run(directory: string, command: string, args: readonly string[]): Promise<string> {
+  try {
+    return (await promisify(execFile)(command, args, { cwd: directory, maxBuffer: maxOutputBytes })).stdout;
+  } catch (error) {
+    throw new Error(`${messageOf(error)}\n${(error as { stdout?: string }).stdout ?? ''}`, { cause: error });
+  }
+}
+
+type LockedPackage = {
+  readonly path: string;
+  readonly name: string;
+  readonly version: string;
+  readonly integrity: string;
+  readonly os?: readonly string[];
+  readonly cpu?: readonly string[];
+};
+
+function lockedPackages(root: string): readonly LockedPackage[] {
+  const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8'));
+  // An entry has a name of its own only if it is installed under an alias.
+  return Object.keys(packages)
+    .map((path): LockedPackage => ({ path, name: path.split('node_modules/').at(-1), ...packages[path] }))
+    .filter(({ path, os }) => path !== '' && (os?.includes(process.platform) ?? true))
+    .filter(({ cpu }) => cpu?.includes(process.arch) ?? true);
+}
+
+/** A hard link keeps the file when this checkout later installs another version. */
+function linkFile(source: string, target: string): void {
+  try {
+    linkSync(source, target);
+  } catch {
+    // The file system has no hard links, or node_modules is a mount of its own.
+    copyFileSync(source, target);
+  }
+}
+
+function linkPackage(source: string, target: string): void {
+  mkdirSync(target, { recursive: true });
+  for (const entry of readdirSync(source, { withFileTypes: true })) {
+    if (entry.name === 'node_modules') continue;
+    // The builder patches native code in place, which must not reach this checkout.
+    const place = entry.isDirectory() ? linkPackage : entry.name.endsWith('.node') ? copyFileSync : linkFile;
+    place(join(source, entry.name), join(target, entry.name));
+  }
+}
+
+async function fetchPackages(directory: string, packages: readonly LockedPackage[]): Promise<void> {
+  const specs = new Set(packages.map(({ name, version }) => `${name}@${version}`));
+  await run(directory, 'npm', ['pack', '--ignore-scripts', '--prefer-offline', '--silent', ...specs]);
+  const integrityOf = (bytes: Buffer) => `sha512-${createHash('sha512').update(bytes).digest('base64')}`;
+  const names = readdirSync(directory).filter((name) => name.endsWith('.tgz'));
+  const archives = new Map(names.map((name) => [integrityOf(readFileSync(join(directory, name))), name]));
+  for (const { path, name, version, integrity } of packages) {
+    const archive = archives.get(integrity);
+    if (archive === undefined) throw new Error(`${name}@${version} does not have the checksum of the lock file`);
+    mkdirSync(join(directory, path), { recursive: true });
+    await run(directory, 'tar', ['-xzf', archive, '-C', path, '--strip-components=1']);
+  }
+}
+
+export async function installPackages(directory: string): Promise<void> {
+  const root = packageRoot();
+  const installed = new Map(lockedPackages(root).map(({ integrity, path }) => [integrity, join(root, path)]));
+  const missing: LockedPackage[] = [];
+  for (const locked of lockedPackages(directory)) {
+    const source = installed.get(locked.integrity);
+    if (source === undefined) missing.push(locked);
+    // npm leaves out an optional package that does not suit this machine.
+    else if (existsSync(source)) linkPackage(source, join(directory, locked.path));
+  }
+  if (missing.length > 0) await fetchPackages(directory, missing);
+}

@@ -1,0 +1,137 @@
+/** A cluster that an operator takes from a release to this build and back, by the advice of docs/upgrading.md. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Test } from 'tap';
+import { packageRoot, supports } from '../../src/base/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { LevelView } from '../../src/protocol/wire/index.js';
+import { allLed, TestCluster } from '../support/cluster.js';
+import { until } from '../support/until.js';
+import { connectTo } from './doors.js';
+import { untilLevel } from './feature-level.js';
+import { runKvctl } from './programs.js';
+import type { Build, Release } from './releases.js';
+import { foundingBuckets } from './stored-data.js';
+
+/** How a level is held: by a variable of the nodes, or by a command whose last word ends with the level. */
+export type Hold = { readonly level: number } & ({ readonly variable: string } | { readonly command: string });
+
+export function adviceFor({ version }: Release): { readonly hold: Hold; readonly finish: string } {
+  const page = readFileSync(join(packageRoot(), 'docs', 'upgrading.md'), 'utf8');
+  const row = page.split('\n').find((line) => line.startsWith(`| ${version} |`)) ?? '';
+  const [, , before = '', finish = ''] = row.split('|').map((cell) => cell.trim());
+  const [, variable, command, level] = /^(?:set `(\w+)=|run `kvctl (.+=))(\d+)`/.exec(before) ?? [];
+  if (variable !== undefined) return { hold: { variable, level: Number(level) }, finish };
+  if (command !== undefined) return { hold: { command, level: Number(level) }, finish };
+  throw new Error(`docs/upgrading.md does not say how to keep the way back to ${version} open`);
+}
+
+/** A cluster, and the expected value of every key that was written to it. */
+export class Site {
+  private readonly written: { readonly bucket: string; readonly key: string; readonly value?: string }[] = [];
+  private readonly buckets = ['default'];
+
+  private constructor(
+    readonly cluster: TestCluster,
+    readonly client: RingraftClient,
+    /** The environment of the nodes that are started from now on. */
+    readonly environment: Record<string, string>,
+  ) {}
+
+  static async start(t: Test, released: Build): Promise<Site> {
+    const environment = {};
+    const settings = { buckets: [...foundingBuckets, { name: 'other', id: 4 }] };
+    const cluster = await TestCluster.start({ kvd: released.kvd, shards: 3, settings, environment, inProcess: true });
+    t.teardown(() => cluster.stop());
+    const site = new Site(cluster, await cluster.client(), environment);
+    await site.untilLevel(released.level);
+    if (supports(released.level, 'leaderlessBuckets')) await site.addBucket('carts', '--mode=leaderless');
+    if (supports(released.level, 'history')) await site.addBucket('versions', '--history=3');
+    return site;
+  }
+
+  private async addBucket(name: string, setting: string): Promise<void> {
+    await this.output('bucket', 'create', name, setting);
+    this.buckets.push(name);
+  }
+
+  /** What today's kvctl prints, run in this process. */
+  output(...args: string[]): Promise<string> {
+    return this.cluster.output('--timeout', '2m', ...args);
+  }
+
+  /** What the build's kvctl prints. Throws where it fails. */
+  async kvctl(build: Build, ...args: string[]): Promise<string> {
+    const { code, stdout, stderr } = await runKvctl(build, this.cluster, ['--timeout', '2m', ...args]);
+    if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: exit code ${code}\n${stderr}`);
+    return stdout.toString();
+  }
+
+  /** Stops the nodes together, and starts the build on their directories. Today's nodes run in this process. */
+  async replace(ids: readonly string[], build: Build): Promise<void> {
+    await Promise.all(ids.map((id) => this.cluster.signal(id, 'SIGTERM')));
+    this.cluster.kvd = build.name === 'present' ? undefined : build.kvd;
+    for (const id of ids) this.cluster.startNode(id);
+    await this.cluster.untilLed(
+      (answer) => allLed(answer) && ids.every((id) => this.cluster.logOf(id).includes('"serving"')),
+    );
+  }
+
+  async hold(hold: Hold, build: Build): Promise<void> {
+    if ('variable' in hold) this.environment[hold.variable] = String(hold.level);
+    else await this.kvctl(build, ...`${hold.command}${hold.level}`.split(' '));
+  }
+
+  untilLevel(wanted: number): Promise<void> {
+    return untilLevel(this.cluster, this.client, wanted);
+  }
+
+  /**
+   * The view of an upgraded manager that has the level of every node, and knows of no older node but these. It has then
+   * decided whether the level rises.
+   */
+  levelView(older: readonly string[] = []): Promise<LevelView> {
+    return until('the manager knows the level of every node', async () => {
+      const answer = await this.client.manage({ op: 'view' });
+      const view = 'view' in answer ? answer.view.level : undefined;
+      const isKnown = view?.behind.every(({ node, level }) => older.includes(node) && level !== null);
+      return isKnown && view?.behind.length === older.length && view;
+    });
+  }
+
+  get formats(): readonly number[] {
+    const identityOf = (id: string) => readFileSync(join(this.cluster.dataDirectoryOf(id), 'identity.json'), 'utf8');
+    return this.cluster.nodeIds.map((id) => JSON.parse(identityOf(id)).formatVersion);
+  }
+
+  private async withClient<T>(build: Build, use: (client: RingraftClient) => Promise<T>): Promise<T> {
+    const client = await connectTo(this.cluster.nats.url, build);
+    return use(client).finally(() => client.close());
+  }
+
+  /** Small and large values, values with a TTL, and deleted keys, in every bucket. */
+  write(stage: string, build: Build): Promise<void> {
+    return this.withClient(build, async (client) => {
+      for (const bucket of this.buckets) {
+        for (let at = 0; at < 8; at++) {
+          const key = `${stage}.${at}`;
+          const value = key.repeat(at === 0 ? 5000 : 1);
+          await client.put(bucket, key, value, at === 1 ? { ttlMs: 86_400_000 } : {});
+          if (at === 2) await client.delete(bucket, key);
+          this.written.push(at === 2 ? { bucket, key } : { bucket, key, value });
+        }
+      }
+    });
+  }
+
+  /** The keys that do not read as they were written. */
+  wrongKeys(build: Build): Promise<readonly string[]> {
+    return this.withClient(build, async (client) => {
+      const wrong: string[] = [];
+      for (const { bucket, key, value } of this.written) {
+        if ((await client.get(bucket, key))?.value.toString() !== value) wrong.push(`${bucket} ${key}`);
+      }
+      return wrong;
+    });
+  }
+}

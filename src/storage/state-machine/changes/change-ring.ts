@@ -60,6 +60,11 @@ const noValue = 0xffff_ffff;
 const maxKeptValueBytes = 1024;
 /** The default size. Pages that were never written use no physical memory. */
 const defaultBytes = 8 * 1024 * 1024;
+/**
+ * A ring allocates its full size only once it has outgrown this. V8 counts unused pages too, and starts a full garbage
+ * collection for every few rings that a process creates.
+ */
+const initialBytes = 64 * 1024;
 const maxBytes = 64 * 1024 * 1024;
 /** Changes are linked backwards but delivered oldest first, so they are collected in ranges of this many revisions. */
 const rangeRevisions = 1024;
@@ -85,8 +90,8 @@ export class ChangeRing {
    */
   keepsValues = false;
 
-  constructor(size = defaultBytes) {
-    this.bytes = Buffer.allocUnsafeSlow(size);
+  constructor(private capacityBytes = defaultBytes) {
+    this.bytes = Buffer.allocUnsafeSlow(Math.min(capacityBytes, initialBytes));
   }
 
   /**
@@ -94,9 +99,10 @@ export class ChangeRing {
    * ring holds.
    */
   grow(): void {
-    const wasFull = this.next - this.first >= this.bytes.length;
-    if (!wasFull || this.bytes.length * 2 > maxBytes) return;
-    this.bytes = Buffer.allocUnsafeSlow(this.bytes.length * 2);
+    const wasFull = this.next - this.first >= this.capacityBytes;
+    if (!wasFull || this.capacityBytes * 2 > maxBytes) return;
+    this.capacityBytes *= 2;
+    this.bytes = Buffer.allocUnsafeSlow(this.capacityBytes);
     this.first = this.next;
   }
 
@@ -109,11 +115,12 @@ export class ChangeRing {
     value: Buffer | undefined,
     expiresAtMs: number,
   ): void {
-    const { bytes } = this;
     const isKept = this.keepsValues && value !== undefined && value.length <= maxKeptValueBytes;
     const valueBytes = isKept ? value.length : 0;
     const size = headerBytes + key.length + valueBytes;
-    let at = this.next % bytes.length;
+    let at = this.next % this.capacityBytes;
+    if (at + size > this.bytes.length) this.allocateAll();
+    const { bytes } = this;
     if (at + size > bytes.length) {
       this.next += bytes.length - at;
       at = 0;
@@ -131,18 +138,25 @@ export class ChangeRing {
     this.next += size;
   }
 
+  private allocateAll(): void {
+    const { bytes } = this;
+    if (bytes.length === this.capacityBytes) return;
+    this.bytes = Buffer.allocUnsafeSlow(this.capacityBytes);
+    bytes.copy(this.bytes);
+  }
+
   noteOrdered(head: ChangeHead, kind: KeyChange, { bucketId, key }: KeyName, orderedRevision: number): void {
     this.note(head, kind, bucketId, key, undefined, orderedRevision);
   }
 
   /** Flags the shard's newest change, which was just appended, as one that attached its key to a lease. */
   noteLeased({ lastChange }: ChangeHead): void {
-    const at = ((lastChange - 1) % this.bytes.length) + kindAt;
+    const at = ((lastChange - 1) % this.capacityBytes) + kindAt;
     this.bytes[at] = (this.bytes[at] as number) | leasedBit;
   }
 
   private isKept(place: number): boolean {
-    return place >= this.first && place >= this.next - this.bytes.length;
+    return place >= this.first && place >= this.next - this.capacityBytes;
   }
 
   /**
@@ -222,7 +236,7 @@ export class ChangeRing {
     let wanted = revision;
     for (; wanted > since && changes.length < count; wanted--) {
       if (!this.isKept(place)) return undefined;
-      const at = place % this.bytes.length;
+      const at = place % this.capacityBytes;
       if (u48At(this.bytes, at) !== wanted) return undefined;
       changes.push(this.readKey(at));
       place = u48At(this.bytes, at + previousAt) - 1;
@@ -240,7 +254,7 @@ export class ChangeRing {
     let place = head.lastChange - 1;
     for (let wanted = head.revision; wanted > revision; wanted--) {
       if (!this.isKept(place)) return undefined;
-      const at = place % this.bytes.length;
+      const at = place % this.capacityBytes;
       if (u48At(this.bytes, at) !== wanted) return undefined;
       const change = read(at);
       if (change !== undefined) changes.push(change);

@@ -7,11 +7,16 @@ export default {
   timeout: '30m',
   // Native addons do not load in several threads of one process.
   workerThreads: false,
-  // Tests make much short-lived garbage, and a larger young generation collects it less often.
   nodeArguments: [
     '--enable-source-maps',
-    '--min-semi-space-size=64',
-    '--max-semi-space-size=64',
+    // Tests make much short-lived garbage, and a larger heap collects it less often.
+    '--min-semi-space-size=32',
+    '--max-semi-space-size=32',
+    '--initial-old-space-size=512',
+    // Other tests keep the remaining cores busy.
+    '--single-threaded-gc',
+    // Tests keep reaching new branches, which discards optimised code. With inlining, compiling costs as much as running.
+    '--no-turbo-inlining',
     ...(isSuite ? ['--conditions=suite'] : []),
   ],
 };

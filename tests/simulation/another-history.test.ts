@@ -202,7 +202,17 @@ async function changeManagers(s: ClusterScenario, count: number): Promise<void> 
   const wanted = branches() + count;
   for (let at = 0; branches() < wanted; at++) {
     if (at > 4 * count) throw new Error(`only ${branches()} of ${wanted} branches`);
-    await s.wait(admin.transferLeader(systemShardId, `n${1 + (at % 3)}`));
+    // The administrator's call polls, and so can miss for seconds a leader that hands the shard back to the preferred one.
+    await s.until(() => s.cluster.leaderOf(systemShardId) !== undefined, 5000, 'there is a manager');
+    const { host, life, id } = s.cluster.manager;
+    const group = [...(host?.replicas() ?? [])].find(({ shardId }) => shardId === systemShardId);
+    const successor = s.cluster.nodes.filter((node) => node.id !== id)[at % 2];
+    if (group === undefined || successor === undefined) throw new Error('the manager has no successor');
+    life?.run(() => {
+      group.raft.transferLeadership(group.voterOn(successor.id), life.clock.nowMs());
+      host?.wake(group);
+    });
+    await s.until(() => !group.raft.isLeader, 5000, 'the manager steps down');
     await s.wait(admin.manage({ op: 'settings', set: { maxMoves: 20 + (at % 2) } }));
   }
   await s.run(500);

@@ -49,7 +49,7 @@ const usualDelayMs = 0.4;
 export class Network {
   readonly weather: NetworkWeather = { loss: 0, duplication: 0, reorder: 0, jitterMs: 0, damage: 0 };
   private readonly listeners = new Set<Listener>();
-  /** A cache of listeners by subject, valid until a subscription changes. */
+  /** A cache of listeners by subject, valid until a subscription that may match changes. */
   private readonly found = new Map<string, readonly Listener[]>();
   /** The cut links, as `from>to`, with the time at which the servers notice. */
   private readonly cuts = new Map<string, { readonly noticedAtMs: number }>();
@@ -92,23 +92,29 @@ export class Network {
   }
 
   isCut(from: string, to: string): boolean {
-    return from !== to && this.cuts.has(`${from}>${to}`);
+    return from !== to && this.cuts.size > 0 && this.cuts.has(`${from}>${to}`);
   }
 
   /** Whether the server of `from` still believes that `to`'s subscriptions can be reached. */
   private isReachable(from: string, to: string): boolean {
+    if (this.cuts.size === 0) return true;
     const cut = this.cuts.get(`${from}>${to}`);
     return from === to || cut === undefined || this.world.nowMs < cut.noticedAtMs;
   }
 
   add(listener: Listener): void {
-    this.found.clear();
+    this.invalidate(listener);
     this.listeners.add(listener);
   }
 
   remove(listener: Listener): void {
-    this.found.clear();
+    this.invalidate(listener);
     this.listeners.delete(listener);
+  }
+
+  private invalidate({ pattern }: Listener): void {
+    if (pattern.includes('*') || pattern.includes('>')) this.found.clear();
+    else this.found.delete(pattern.join('.'));
   }
 
   private listenersTo(subject: string): readonly Listener[] {
@@ -143,18 +149,19 @@ export class Network {
   ): void {
     this.counts.messages++;
     const found: Listener[] = [];
-    const queues = new Map<string, Listener[]>();
+    let queues: Map<string, Listener[]> | undefined;
     for (const listener of this.listenersTo(subject)) {
       if (!this.isReachable(from.name, listener.owner.name)) continue;
       if (listener.queue === undefined) {
         found.push(listener);
         continue;
       }
+      queues ??= new Map();
       const queue = queues.get(listener.queue);
       if (queue === undefined) queues.set(listener.queue, [listener]);
       else queue.push(listener);
     }
-    for (const queue of queues.values()) found.push(this.world.pick(queue));
+    for (const queue of queues?.values() ?? []) found.push(this.world.pick(queue));
     const { replyTo, headers, status } = options;
     if (found.length === 0) {
       if (replyTo !== undefined) this.refuse(from, replyTo);

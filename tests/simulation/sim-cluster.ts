@@ -63,6 +63,20 @@ export type SimClusterOptions = {
 
 export const clusterBucket = { name: 'default', id: 1 };
 
+/** Scenarios ask after every event, and planning costs more than many events. */
+const plannedMaps = new WeakMap<ClusterMap, string | undefined>();
+
+function whatPlacementLacks(map: ClusterMap): string | undefined {
+  const plan = (): string | undefined => {
+    const [planned] = plannedShards(map);
+    if (planned !== undefined) return `shard ${planned.shardId} should be on ${planned.homes}`;
+    const [shard] = leadersToSpread(map);
+    return shard === undefined ? undefined : `shard ${shard.id} should be led elsewhere`;
+  };
+  if (!plannedMaps.has(map)) plannedMaps.set(map, plan());
+  return plannedMaps.get(map);
+}
+
 export class SimCluster {
   readonly network: Network;
   readonly checks: Checks;
@@ -254,12 +268,8 @@ export class SimCluster {
     const resized = allShards(map).find(({ replicas }) => replicas.length !== map.replication);
     if (resized !== undefined)
       return `shard ${resized.id} has ${resized.replicas.length} replicas of ${map.replication}`;
-    if (!this.wasShardMoved) {
-      const [planned] = plannedShards(map);
-      if (planned !== undefined) return `shard ${planned.shardId} should be on ${planned.homes}`;
-      const [shard] = leadersToSpread(map);
-      if (shard !== undefined) return `shard ${shard.id} should be led elsewhere`;
-    }
+    const unplaced = this.wasShardMoved ? undefined : whatPlacementLacks(map);
+    if (unplaced !== undefined) return unplaced;
     for (const node of this.nodes.filter((one) => one.isServing || this.members.includes(one))) {
       const left = this.whatNodeLacks(node);
       if (left !== undefined) return `${node.id}: ${left}`;

@@ -1,7 +1,6 @@
 /**
  * An in-memory adapter of the engine port for tests and the simulator, where a crash must lose exactly what a real
- * machine may lose. It is a sorted array of keys plus a map. An insert shifts the tail of the array, which is fast up
- * to about 100,000 keys.
+ * machine may lose.
  */
 import { lowerBound } from '../../src/base/index.js';
 import type {
@@ -12,23 +11,20 @@ import type {
   EnginePair,
   EngineRange,
 } from '../../src/storage/engine/engine.js';
+import { SortedKeys } from './sorted-keys.js';
 
 type Mutation = { readonly key: Buffer; readonly value: Buffer | undefined };
-type Table = { keys: Buffer[]; readonly values: Map<string, Buffer> };
+type Table = { readonly keys: SortedKeys; readonly values: Map<string, Buffer> };
 
 const text = (key: Buffer): string => key.toString('latin1');
-
-/** The position of the first key not below `key`. */
-const placeOf = (keys: readonly Buffer[], key: Buffer): number =>
-  lowerBound(keys, (other) => Buffer.compare(other, key) < 0);
 
 function mutate(table: Table, { key, value }: Mutation): void {
   const name = text(key);
   if (value !== undefined) {
-    if (!table.values.has(name)) table.keys.splice(placeOf(table.keys, key), 0, key);
+    if (!table.values.has(name)) table.keys.add({ name, key });
     table.values.set(name, value);
   } else if (table.values.delete(name)) {
-    table.keys.splice(placeOf(table.keys, key), 1);
+    table.keys.delete(name);
   }
 }
 
@@ -53,8 +49,8 @@ export type MemoryEngine = Engine & {
 
 /** `defer` schedules callbacks: `setImmediate`, or the simulator's equivalent. */
 export function memoryEngine(defer: (action: () => void) => void = setImmediate): MemoryEngine {
-  let table: Table = { keys: [], values: new Map() };
-  let durable: Table = { keys: [], values: new Map() };
+  let table: Table = { keys: new SortedKeys(), values: new Map() };
+  const durable = new Map<string, Buffer>();
   let unsynced: (readonly Mutation[])[] = [];
   /** Maps each value with a flipped bit to the original. */
   const damaged = new WeakMap<Buffer, Buffer>();
@@ -62,7 +58,12 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
   let incarnation = 0;
 
   const settle = (batches: readonly (readonly Mutation[])[]): void => {
-    for (const batch of batches) for (const mutation of batch) mutate(durable, mutation);
+    for (const batch of batches) {
+      for (const { key, value } of batch) {
+        if (value === undefined) durable.delete(text(key));
+        else durable.set(text(key), value);
+      }
+    }
   };
 
   const batch = (): EngineBatch => {
@@ -88,9 +89,9 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
   };
 
   const range = ({ gte, lt, reverse, keysOnly }: EngineRange): EnginePair[] => {
-    const keys = table.keys.slice(placeOf(table.keys, gte), placeOf(table.keys, lt));
+    const keys = table.keys.range(text(gte), text(lt));
     if (reverse === true) keys.reverse();
-    return keys.map((key) => [key, keysOnly === true ? Buffer.alloc(0) : (table.values.get(text(key)) as Buffer)]);
+    return keys.map(({ name, key }) => [key, keysOnly === true ? Buffer.alloc(0) : (table.values.get(name) as Buffer)]);
   };
 
   return {
@@ -132,12 +133,12 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
       incarnation++;
       settle(unsynced.slice(0, keep));
       unsynced = [];
-      table = { keys: [...durable.keys], values: new Map(durable.values) };
-      durable = { keys: [...table.keys], values: new Map(table.values) };
+      table = { keys: new SortedKeys(), values: new Map(durable) };
+      for (const name of durable.keys()) table.keys.add({ name, key: Buffer.from(name, 'latin1') });
     },
     flipBit(key, bit) {
       const name = text(key);
-      const value = durable.values.get(name);
+      const value = durable.get(name);
       if (value !== undefined && damaged.has(value)) return false;
       if (value === undefined || value.length === 0 || table.values.get(name) !== value) return false;
       const flipped = Buffer.from(value);
@@ -145,14 +146,14 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
       flipped[at] = (flipped[at] as number) ^ (1 << (bit & 7));
       damaged.set(flipped, value);
       table.values.set(name, flipped);
-      durable.values.set(name, flipped);
+      durable.set(name, flipped);
       return true;
     },
     get isDamaged() {
       return [...table.values.values()].some((value) => damaged.has(value));
     },
     mend() {
-      for (const { values } of [table, durable]) {
+      for (const values of [table.values, durable]) {
         for (const value of values.values()) {
           damaged.get(value)?.copy(value);
           damaged.delete(value);

@@ -1,15 +1,15 @@
 /** A virtual clock that only the test advances. Between two events, every promise that can settle does. */
-import type { Clock, Timer } from '../../src/base/index.js';
+import { type Clock, lowerBound, type Timer } from '../../src/base/index.js';
 
-type Scheduled = { readonly atMs: number; readonly order: number; readonly action: () => void; cancelled: boolean };
+type Scheduled = { readonly atMs: number; readonly action: () => void };
 
 /** The wall-clock time at which a virtual clock starts. */
 export const wallStartMs = 1_700_000_000_000;
 
 export class VirtualClock implements Clock {
   private time = 0;
-  private order = 0;
-  private timers: Scheduled[] = [];
+  /** The next timer is the last. Timers of the same time fire in the order in which they were set. */
+  private readonly timers: Scheduled[] = [];
   private deferred: (() => void)[] = [];
   /** How long the machine was suspended. Only the wall clock includes it. */
   sleptMs = 0;
@@ -23,11 +23,13 @@ export class VirtualClock implements Clock {
   }
 
   after(delayMs: number, action: () => void): Timer {
-    const timer: Scheduled = { atMs: this.time + delayMs, order: this.order++, action, cancelled: false };
-    this.timers.push(timer);
+    const timer: Scheduled = { atMs: this.time + delayMs, action };
+    const place = (): number => lowerBound(this.timers, ({ atMs }) => atMs > timer.atMs);
+    this.timers.splice(place(), 0, timer);
     return {
       cancel: () => {
-        timer.cancelled = true;
+        const at = this.timers.indexOf(timer, place());
+        if (at >= 0) this.timers.splice(at, 1);
       },
     };
   }
@@ -38,7 +40,7 @@ export class VirtualClock implements Clock {
 
   /** Timers that have not fired. */
   get armed(): number {
-    return this.timers.filter((timer) => !timer.cancelled).length;
+    return this.timers.length;
   }
 
   /** Advances the time without running anything, so that due timers fire late. */
@@ -81,15 +83,9 @@ export class VirtualClock implements Clock {
       for (const action of due) action();
       return true;
     }
-    this.timers = this.timers.filter((timer) => !timer.cancelled);
-    let next: Scheduled | undefined;
-    for (const timer of this.timers) {
-      if (next === undefined || timer.atMs < next.atMs || (timer.atMs === next.atMs && timer.order < next.order)) {
-        next = timer;
-      }
-    }
+    const next = this.timers.at(-1);
     if (next === undefined || next.atMs > endMs) return false;
-    this.timers.splice(this.timers.indexOf(next), 1);
+    this.timers.pop();
     this.time = Math.max(this.time, next.atMs);
     next.action();
     return true;

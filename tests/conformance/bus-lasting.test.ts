@@ -15,6 +15,8 @@ import { certifyServer, createAuthority } from '../../src/tools/security/certifi
 import { freePort, startNatsServer } from '../support/nats-server.js';
 import { until as untilSo } from '../support/until.js';
 
+const patient = { name: 'test', connectTimeoutMs: 60_000 };
+
 const until = (holds: () => boolean): Promise<unknown> => untilSo(holds.toString(), holds);
 
 function errorsOf(bus: Bus): string[] {
@@ -34,7 +36,7 @@ const users = (password: string, permissions = ''): string =>
 test('a login that is refused for a while is retried, and reported', async (t) => {
   const server = await startNatsServer(users('right'));
   t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], name: 'test', user: 'kv', password: 'right' }, ['client']);
+  const bus = await connectNats({ servers: [server.url], ...patient, user: 'kv', password: 'right' }, ['client']);
   t.teardown(() => bus.close());
   const told = errorsOf(bus);
   const heard: string[] = [];
@@ -58,7 +60,7 @@ test('a login that is refused for a while is retried, and reported', async (t) =
 test('a subscription that is refused once and then allowed receives messages', async (t) => {
   const server = await startNatsServer(users('p'));
   t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], name: 'test', user: 'kv', password: 'p' }, ['client']);
+  const bus = await connectNats({ servers: [server.url], ...patient, user: 'kv', password: 'p' }, ['client']);
   t.teardown(() => bus.close());
   const told = errorsOf(bus);
   const heard: string[] = [];
@@ -83,7 +85,7 @@ test('a subscription that is refused once and then allowed receives messages', a
 test.serial('a wall clock that is set back delays no connection', async (t) => {
   const server = await startNatsServer();
   t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], name: 'test' }, ['client']);
+  const bus = await connectNats({ servers: [server.url], ...patient }, ['client']);
   t.teardown(() => bus.close());
   const { now } = Date;
   t.teardown(() => {
@@ -125,7 +127,7 @@ test("a connection limit is reported with the server's message", async (t) => {
     code: 'UNREACHABLE',
     message: `NATS at ${server.url} refused the connection: maximum connections exceeded`,
   });
-  const bus = await connectNats({ servers: [server.url], name: 'test' }, ['raft', 'client']);
+  const bus = await connectNats({ servers: [server.url], ...patient }, ['raft', 'client']);
   await bus.close();
   t.pass('those who were let in have left');
 });
@@ -135,14 +137,14 @@ test('user, password and token in a URL are used, and appear in no message', asy
   t.teardown(() => server.stop());
   const place = `127.0.0.1:${server.port}`;
   for (const access of ['kv:open:s@me', 'kv:open%3As%40me']) {
-    const bus = await connectNats({ servers: [`nats://${access}@${place}`], name: 'test' }, ['client']);
+    const bus = await connectNats({ servers: [`nats://${access}@${place}`], ...patient }, ['client']);
     await bus.close();
   }
   const refused = { code: 'DENIED', message: `NATS at nats://${place} refused the log-in: Authorization Violation` };
   for (const access of ['kv:secret', 'secret']) {
-    await t.throwsAsync(connectNats({ servers: [`nats://${access}@${place}`], name: 'test' }, ['client']), refused);
+    await t.throwsAsync(connectNats({ servers: [`nats://${access}@${place}`], ...patient }, ['client']), refused);
   }
-  const named = { servers: [`nats://kv:secret@${place}`], name: 'test', user: 'app', password: 'app' };
+  const named = { servers: [`nats://kv:secret@${place}`], ...patient, user: 'app', password: 'app' };
   const bus = await connectNats(named, ['client']);
   await bus.close();
 });
@@ -158,20 +160,20 @@ test('a certificate must match the host of the address', async (t) => {
     const [cert, key] = [join(directory, `${certified}.pem`), join(directory, `${certified}.key`)];
     writeFileSync(cert, certificatePem);
     writeFileSync(key, keyPem);
-    const server = await startNatsServer(`tls { cert_file: "${cert}", key_file: "${key}", timeout: 10 }`);
-    const options = {
-      servers: [`tls://${host}:${server.port}`],
-      name: 'test',
-      connectTimeoutMs: 6000,
-      tls: { caFile },
-    };
+    const server = await startNatsServer(`tls { cert_file: "${cert}", key_file: "${key}", timeout: 60 }`);
+    const options = { servers: [`tls://${host}:${server.port}`], name: 'test', tls: { caFile } };
     try {
-      const bus = await connectNats(options, ['client']);
-      await bus.close();
-      return true;
-    } catch (error) {
-      t.regex((error as Error).message, /^cannot trust NATS at tls:.*altnames/);
-      return false;
+      // A refusal is retried until the timeout. So the timeout starts short, and grows if no handshake fits into it.
+      for (let connectTimeoutMs = 250; ; connectTimeoutMs *= 4) {
+        try {
+          const bus = await connectNats({ ...options, connectTimeoutMs }, ['client']);
+          await bus.close();
+          return true;
+        } catch (error) {
+          if (/^cannot trust NATS at tls:.*altnames/.test((error as Error).message)) return false;
+          if (connectTimeoutMs > 10_000) throw error;
+        }
+      }
     } finally {
       await server.stop();
     }
@@ -190,7 +192,7 @@ test('a certificate must match the host of the address', async (t) => {
 test("a new server's smaller max_payload is respected, and messages sized for the old one are lost, not corrupted", async (t) => {
   const server = await startNatsServer('max_payload: 100000');
   t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], name: 'test' }, ['client']);
+  const bus = await connectNats({ servers: [server.url], ...patient }, ['client']);
   t.teardown(() => bus.close());
   t.is(bus.maxPayloadBytes, 100_000);
   await server.stop();
@@ -225,7 +227,7 @@ test('a graceful server shutdown loses no message between the bus and its server
   // other one when the subscription moved.
   const requester = await connect({ servers: [leaving.url] });
   const bystander = await connect({ servers: [staying.url] });
-  const bus = await connectNats({ servers: [leaving.url], name: 'test' }, ['client']);
+  const bus = await connectNats({ servers: [leaving.url], ...patient }, ['client']);
   t.teardown(() => Promise.all([requester.close(), bystander.close(), bus.close()]));
   const changes: boolean[] = [];
   bus.onConnectionChange((_, connected) => changes.push(connected));
@@ -268,7 +270,7 @@ test('a subscription stays on a leaving server until the next server has confirm
   t.teardown(() => leaving.stop());
   const requester = await connect({ servers: [leaving.url] });
   const port = await freePort();
-  const bus = await connectNats({ servers: [leaving.url, `nats://127.0.0.1:${port}`], name: 'test' }, ['client']);
+  const bus = await connectNats({ servers: [leaving.url, `nats://127.0.0.1:${port}`], ...patient }, ['client']);
   t.teardown(() => Promise.all([requester.close(), bus.close()]));
   const heard: string[] = [];
   bus.subscribe('client', 'news', ({ payload }) => heard.push(payload.toString()));

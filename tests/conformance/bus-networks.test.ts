@@ -24,7 +24,7 @@ import {
 import { dialNats, isConnection } from '../../src/protocol/transport/nats-dial.js';
 import { ServerPool } from '../../src/protocol/transport/server-pool.js';
 import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
-import { findNatsBinary, freePort, startNatsServer } from '../support/nats-server.js';
+import { findNatsBinary, leafListen, startNatsServer } from '../support/nats-server.js';
 import { until } from '../support/until.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-networks-'));
@@ -119,12 +119,13 @@ test('handshakeFirst with a server that greets in plain text names the setting',
 
 for (const isPortFirst of [true, false]) {
   test(`a leafnode port that begins with ${isPortFirst ? 'TLS' : 'its greeting'} is reached with either setting`, async (t) => {
-    const leafPort = await freePort();
     const isProxied = isPortFirst && !hasHandshakeFirst;
     const tls = isProxied ? '' : `tls { ${files}, timeout: 60 ${isPortFirst ? ', handshake_first: true' : ''} }`;
-    const port = await startServer(t, `leafnodes { listen: "127.0.0.1:${leafPort}"\n${tls} }`);
+    const server = await startNatsServer(`leafnodes { ${leafListen}\n${tls} }`);
+    t.teardown(() => server.stop());
+    const leafPort = Number(server.leafAddress.split(':')[1]);
     const servers = [`tls://localhost:${isProxied ? await startTlsProxy(t, leafPort) : leafPort}`];
-    const bus = await connectNats({ ...patient, servers: [`nats://127.0.0.1:${port}`] }, ['client']);
+    const bus = await connectNats({ ...patient, servers: [server.url] }, ['client']);
     t.teardown(() => bus.close());
     for (const handshakeFirst of [true, false]) {
       const link = new LeafLink(

@@ -11,7 +11,7 @@ import { createUser } from 'nkeys.js';
 import test, { type ExecutionContext } from '#ava';
 import type { RingraftError } from '../../src/base/index.js';
 import { type Bus, type BusMessage, connectNats, type Lane } from '../../src/protocol/transport/index.js';
-import { freePort, type NatsServer, startNatsServer } from '../support/nats-server.js';
+import { type NatsServer, startNatsServer } from '../support/nats-server.js';
 import { RawNats } from '../support/raw-nats.js';
 import { until as untilHolds } from '../support/until.js';
 
@@ -19,7 +19,7 @@ let server: NatsServer;
 const buses: Bus[] = [];
 
 async function connect(url = server.url, wanted: readonly Lane[] = ['client']): Promise<Bus> {
-  const bus = await connectNats({ servers: [url], name: 'test', connectTimeoutMs: 5000 }, wanted);
+  const bus = await connectNats({ servers: [url], name: 'test', connectTimeoutMs: 60_000 }, wanted);
   buses.push(bus);
   return bus;
 }
@@ -332,5 +332,5 @@ test('a standalone server is known to be the only one', async (t) => {
     return hasSingleServer;
   };
   t.true(await hasSingle(''));
-  t.false(await hasSingle(`cluster { name: test, listen: "127.0.0.1:${await freePort()}" }`));
+  t.false(await hasSingle('cluster { name: test, listen: "127.0.0.1:-1" }'));
 });

@@ -6,6 +6,7 @@ import test from '#ava';
 import { type Engine, engineTypes, openEngine } from '../../src/storage/engine/index.js';
 import { drain, everything, writeChanges } from '../support/engine-calls.js';
 import { inDirectory } from '../support/temporary-directory.js';
+import { until } from '../support/until.js';
 
 const count = 20_000;
 const keys = Array.from({ length: count }, (_, i) => `job${String(i).padStart(8, '0')}`);
@@ -37,12 +38,13 @@ for (const type of engineTypes) {
         await writeAll(engine, undefined);
         await engine.compactRange(range.gte, range.lt);
         // RocksDB does the last part by itself, as the port says.
-        for (let i = 0; i < 200 && bytesOf(engine) > 8000; i++) {
-          await writeChanges(engine, [['b', String(i)]]);
+        let writes = 0;
+        await until(`at most 8,000 bytes are left of ${count} keys`, async () => {
+          if (bytesOf(engine) <= 8000) return true;
+          await writeChanges(engine, [['b', String(writes++)]]);
           t.is((await drain(engine.iterate({ ...range, keysOnly: true }))).length, 0);
-          await new Promise((resolve) => setTimeout(resolve, 50));
-        }
-        t.true(bytesOf(engine) <= 8000, `${bytesOf(engine)} bytes are left of ${count} keys`);
+          return false;
+        });
         t.deepEqual(
           (await drain(engine.iterate(everything))).filter(([key]) => key !== 'b'),
           [

@@ -14,6 +14,7 @@ import {
   okCode,
   plainMergeRequest,
 } from '../../src/protocol/wire/index.js';
+import { sampled } from '../support/sampled.js';
 import { LeaderlessBench } from './leaderless-bench.js';
 import type { SimNode } from './sim-node.js';
 
@@ -36,7 +37,7 @@ test('a removal whose read missed its quorum reports that, although the partitio
   const member = { key: Buffer.from('tags'), value: Buffer.from('red') };
   // The read goes to a replica that has just gone silent. The other replica is unreachable then, and returns while the
   // read waits.
-  for (let phaseMs = 0; phaseMs < 1000; phaseMs += 50) {
+  for (let phaseMs = 0; phaseMs < 1000; phaseMs += 1000 / sampled(20, 5)) {
     const bench = await LeaderlessBench.begin({ merge: 'set' });
     const [silent, returning, alone] = bench.nodes as [SimNode, SimNode, SimNode];
     const directions = ({ id }: SimNode) => [[id, alone.id] as const, [alone.id, id] as const];

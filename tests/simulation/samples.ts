@@ -4,12 +4,15 @@
  * A sample also states its coverage: what its runs together must have exercised, so that a pass means something. Whether a few seeds do
  * that is chance, so the sample grows until they do, and fails only at a size where chance is no explanation.
  *
+ * Without `TEST_FULL=1` a sample ends as soon as it has its coverage.
+ *
  * Use `test.serial`: simulations replace methods of the product while they run.
  */
 import type { ExecutionContext } from 'ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { loadCompression } from '../../src/storage/value-files/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
+import { sampled } from '../support/sampled.js';
 import { testSeed } from '../support/seed.js';
 import { BoundLoad, boundRounds, boundScenario } from './bound-load.js';
 import { clusterScenario } from './cluster-scenario.js';
@@ -46,7 +49,7 @@ export function sampleOf<Result>(
   return async (t) => {
     const results: Result[] = [];
     const uncovered = (): string[] => Object.keys(coverage).filter((name) => !coverage[name]?.(results));
-    for (let at = 0; at < seeds || (at < seeds + maxExtraSeeds && uncovered().length > 0); at++) {
+    for (let at = 0; at < sampled(seeds, 1) || (at < seeds + maxExtraSeeds && uncovered().length > 0); at++) {
       t.timeout(seedTimeoutMs);
       results.push(await run(t, testSeed + at, at % repeatEvery === 1));
     }

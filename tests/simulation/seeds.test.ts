@@ -3,13 +3,21 @@
  * `tests/long/simulation` has larger samples, and `npm run sim` runs any number.
  */
 import test from '#ava';
+import { isFullRun } from '../support/sampled.js';
 import type { SeedResult } from './mode.js';
 import { boundSample, type Coverage, lockSample, simulationSample, sum, valueSample } from './samples.js';
+import { type Feature, features } from './store/features.js';
 
 const some =
   (of: (result: SeedResult) => number) =>
   (results: readonly SeedResult[]): boolean =>
     sum(results, of) > 0;
+
+/** In a full run the seed adds further features, which makes it several times longer. */
+function storeFlags(on: readonly Feature[], off: readonly Feature[]): readonly string[] {
+  const others = features.filter((feature) => !on.includes(feature));
+  return ['--store', '--on', on.join(), '--off', (isFullRun ? off : others).join()];
+}
 
 const samples: readonly (readonly [flags: readonly string[], seeds: number, coverage: Coverage<SeedResult>])[] = [
   [[], 3, { snapshots: some(({ snapshots }) => snapshots) }],
@@ -22,12 +30,12 @@ const samples: readonly (readonly [flags: readonly string[], seeds: number, cove
   [['--cluster'], 2, { 'changes of the map': some(({ mapChanges }) => mapChanges) }],
   [['--splits'], 1, { splits: some(({ splits }) => splits) }],
   [
-    ['--store', '--on', 'lock,cross-bucket,size', '--off', 'bulk,mirror'],
+    storeFlags(['lock', 'cross-bucket', 'size'], ['bulk', 'mirror']),
     2,
     { 'features that met': some(({ pairs = [] }) => Number(pairs.includes('cross-bucket + size'))) },
   ],
   [
-    ['--store', '--on', 'ordered,watch,history,jetstream,batching', '--off', 'bulk,mirror,burst,upgrade'],
+    storeFlags(['ordered', 'watch', 'history', 'jetstream', 'batching'], ['bulk', 'mirror', 'burst', 'upgrade']),
     1,
     {
       'a watcher of an ordered bucket': some(({ pairs = [] }) => Number(pairs.includes('ordered + watch'))),

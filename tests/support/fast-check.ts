@@ -1,7 +1,32 @@
-/** fast-check with the seed of `TEST_SEED`. Left to itself it takes a new seed from the clock for every property. */
-import fc from 'fast-check';
+/**
+ * fast-check with the seed of `TEST_SEED` and the counts of `sampled`. Left to itself it takes a new seed from the clock
+ * for every property.
+ */
+import * as library from 'fast-check';
+import { sampled } from './sampled.js';
 import { testSeed } from './seed.js';
 
-fc.configureGlobal({ seed: testSeed });
+export * from 'fast-check';
+// Unlike an object, a module's namespace also holds the library's types.
+export * as fc from './fast-check.js';
 
-export { fc };
+library.configureGlobal({ seed: testSeed });
+
+/** The library's default. */
+const defaultRuns = 100;
+
+/** `numRuns` is the full count. It includes the `examples`, which always run. */
+type SampledParameters<Ts> = library.Parameters<Ts> & {
+  /** The random cases of a sample, if the usual share would not cover what the test requires of its cases. */
+  readonly sampleRuns?: number;
+};
+
+export function assert<Ts>(property: library.IAsyncProperty<Ts>, parameters?: SampledParameters<Ts>): Promise<void>;
+export function assert<Ts>(property: library.IProperty<Ts>, parameters?: SampledParameters<Ts>): void;
+export function assert<Ts>(property: library.IRawProperty<Ts>, parameters: SampledParameters<Ts> = {}): unknown {
+  const { numRuns = defaultRuns, examples = [], sampleRuns } = parameters;
+  return library.assert(property, {
+    ...parameters,
+    numRuns: examples.length + sampled(numRuns - examples.length, sampleRuns),
+  });
+}

@@ -11,6 +11,7 @@ import { type Entry, EntryType, encodeConfiguration } from '../../../src/raft/in
 import { RaftLog } from '../../../src/raft/log.js';
 import { PackedEntries } from '../../../src/raft/packed-entries.js';
 import { fc } from '../../support/fast-check.js';
+import { sampled } from '../../support/sampled.js';
 import { configuration } from './one-core.js';
 
 const dataOf = (bytes: number, fill: number): Buffer => Buffer.alloc(bytes, fill);
@@ -206,7 +207,7 @@ test('a packed log equals a plain log in terms, slices, sizes, compaction and co
     }),
     { numRuns: 400 },
   );
-  t.true(packed > 1000, `${packed} were packed`);
+  t.true(packed > sampled(1000), `${packed} were packed`);
 });
 
 test('the entries that a log is opened with count towards compaction', (t) => {

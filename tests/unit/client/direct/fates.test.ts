@@ -8,9 +8,10 @@ import test from '#ava';
 import { type NodeId, type RingraftError, randomBetween, seededRandom } from '../../../../src/base/index.js';
 import { startFixture } from '../../../support/client-fixture.js';
 import { refusal } from '../../../support/fake-cluster.js';
+import { sampled } from '../../../support/sampled.js';
 import { testSeed as firstSeed } from '../../../support/seed.js';
 
-const runs = 60;
+const runs = sampled(60, 20);
 const writes = 120;
 
 type Fates = { done: number; no: number; unknown: number };

@@ -7,6 +7,7 @@
 import test from '#ava';
 import { RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { Follower, Superseded } from '../../../../src/client/mirror/follower.js';
+import { sampled } from '../../../support/sampled.js';
 
 const sourceShards = 2;
 const targetShards = 3;
@@ -288,7 +289,7 @@ async function faultOf(seed: number, mistake: Mistake): Promise<string | undefin
 }
 
 test('a mirror converges to its source and never regresses, whichever process dies', async (t) => {
-  for (let seed = 1; seed <= 600; seed++) t.is(await faultOf(seed, 'none'), undefined, `seed ${seed}`);
+  for (let seed = 1; seed <= sampled(600); seed++) t.is(await faultOf(seed, 'none'), undefined, `seed ${seed}`);
 });
 
 for (const mistake of [

@@ -10,6 +10,7 @@ import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { requestHeaders } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
+import { sampled } from '../../../support/sampled.js';
 import { type ServiceFixture, startServiceFixture } from '../../../support/service-fixture.js';
 
 type Sent = {
@@ -123,7 +124,7 @@ test('any message to a public subject gets one response: a success or a typed er
     }),
     { numRuns: 3000, endOnFailure: true },
   );
-  t.true(errors > 500 && successes > 100, `${errors} errors, ${successes} successes`);
+  t.true(errors > sampled(500) && successes > sampled(100), `${errors} errors, ${successes} successes`);
   t.log({ errors, successes });
   const after = await fixture.ask('kv.put.default.after', 'v');
   t.is(after.headers['Nats-Service-Error-Code'], undefined);

@@ -7,6 +7,8 @@ import test from '#ava';
 import { ConsistencyLevel, codeNumber, encodeMergeFacts } from '../../../../src/protocol/wire/index.js';
 import { result } from '../../../support/fake-cluster.js';
 import { fc } from '../../../support/fast-check.js';
+import { assertSameBytes } from '../../../support/same-bytes.js';
+import { sampled } from '../../../support/sampled.js';
 import { type ServiceFixture, startServiceFixture } from '../../../support/service-fixture.js';
 
 const maxPayloadBytes = 128 * 1024;
@@ -80,12 +82,12 @@ test('plain requests get the responses of the general path, send the same operat
         headers: Object.entries(message.headers ?? {}),
       });
     }
-    t.deepEqual(seen[0], seen[1]);
+    assertSameBytes(t, seen[0], seen[1]);
   });
   await fc.assert(agree, { numRuns: 600 });
   t.deepEqual(countsOf(fast), countsOf(general));
   t.is(generalRuns[0]?.count, 0, 'every valid request without headers took the fast path');
-  t.true((generalRuns[1]?.count ?? 0) > 300);
+  t.true((generalRuns[1]?.count ?? 0) > sampled(300, 20));
 });
 
 test('plain requests count towards the admission limit, and stop waits for them', async (t) => {

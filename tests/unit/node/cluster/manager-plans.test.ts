@@ -10,6 +10,7 @@ import { Manager } from '../../../../src/node/cluster/manager.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { allShards } from '../../../../src/protocol/wire/index.js';
 import { usualSettings, usualTimings } from '../../../support/maps.js';
+import { sampled } from '../../../support/sampled.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -60,7 +61,7 @@ const loadsOf = ({ map }: Manager): readonly number[] =>
   nodes.map((id) => map.shards.filter(({ replicas }) => replicas.some((one) => one.nodeId === id)).length);
 
 test('a drain may be cancelled at any moment: every node ends with its share, within a tenth', async (t) => {
-  for (let waitMs = 0; waitMs <= 3000; waitMs += 250) {
+  for (let waitMs = 0; waitMs <= 3000; waitMs += 3000 / sampled(12, 4)) {
     for (const node of nodes) {
       const clock = new VirtualClock();
       const manager = await begin(clock);

@@ -17,6 +17,7 @@ import { maxMembers } from '../../../../src/node/cluster/swim/roster.js';
 import { gossipAllSubject, gossipSubject } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { LocalBus } from '../../../support/local-bus.js';
+import { sampled } from '../../../support/sampled.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { factsOf, namesOf } from './gossip-cluster.js';
@@ -134,7 +135,7 @@ test('malformed messages are counted, logged once per period, and change nothing
     }),
     { numRuns: 100 },
   );
-  t.is(detector.counters.messagesMalformed, 200);
+  t.is(detector.counters.messagesMalformed, 2 * sampled(100));
   t.is(warnings.length, 1);
   t.deepEqual(
     detector.members().map(({ nodeId, state, life }) => [nodeId, state, life]),
@@ -180,7 +181,7 @@ test('well-formed false messages stop no node: it stays alive in its incarnation
       t.is(self?.state, 'alive');
       t.is(self?.life, 5);
     }),
-    { numRuns: 200 },
+    { numRuns: 200, sampleRuns: 200 },
   );
   t.true(understood > 50);
   t.true(detector.members().length <= 8);

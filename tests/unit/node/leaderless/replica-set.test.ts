@@ -5,9 +5,10 @@
  * dist/tests/unit/node/leaderless/model/main.js 300000` runs still more.
  */
 import test from '#ava';
+import { sampled } from '../../../support/sampled.js';
 import { playRuns } from './model/play.js';
 
-const runs = 500;
+const runs = sampled(500);
 
 test('replicas converge, lose nothing and resurrect nothing', (t) => {
   t.is(playRuns(1, runs, 'none'), undefined);

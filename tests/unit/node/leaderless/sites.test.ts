@@ -11,9 +11,10 @@ import { nameOf } from '../../../../src/node/leaderless/replicas/object-key.js';
 import { ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
 import type { SharedBuckets, Sharing } from '../../../../src/node/leaderless/replicas/shared.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
+import { sampled } from '../../../support/sampled.js';
 import { playSites } from './model/sites-run.js';
 
-const runs = 300;
+const runs = sampled(300);
 
 test('two sites converge, lose nothing and resurrect nothing', (t) => {
   t.is(playSites(1, runs, 'none'), undefined);

@@ -21,6 +21,6 @@ test('a key finds every matching watch, also after others have been removed', (t
       found += given.length;
     }
   });
-  fc.assert(property);
+  fc.assert(property, { sampleRuns: 100 });
   t.true(found > 100);
 });

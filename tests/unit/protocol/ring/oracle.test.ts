@@ -16,6 +16,7 @@ import { wholeDown, wholeUp } from '../../../../src/protocol/ring/shares.js';
 import { assign, type NodeLimits } from '../../../support/exact-assignment.js';
 import { fewestMoves, placedAnew, tableOf } from '../../../support/exact-plan.js';
 import { fc } from '../../../support/fast-check.js';
+import { sampled } from '../../../support/sampled.js';
 
 test.before(() => initHash());
 
@@ -70,7 +71,7 @@ test('a plan from any placement is within its bounds, and moves as few replicas 
     }),
     { numRuns: 300 },
   );
-  t.is(kept, 300);
+  t.is(kept, sampled(300));
 });
 
 /** The squared deviation of the loads from their limits, which both planners minimize. */
@@ -116,5 +117,5 @@ test('leaders are as balanced as the exact ones, and change as rarely where they
     }),
     { numRuns: 300 },
   );
-  t.true(even > 30, `${even} clusters could be led evenly`);
+  t.true(even > sampled(30), `${even} clusters could be led evenly`);
 });

@@ -4,6 +4,7 @@
 import test from '#ava';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { type Case, runCase, stepNames } from '../../../simulation/placement/sequence.js';
+import { sampled } from '../../../support/sampled.js';
 
 test.before(() => initHash());
 
@@ -15,7 +16,7 @@ const withHosts: Case = { nodes: 36, shards: 400, zones: 6, perHost: 3, regions:
 
 test('no step in the history of a cluster breaks a placement rule', (t) => {
   const seen = new Set<string>();
-  for (const given of [...cases, withHosts]) {
+  for (const given of [...cases.slice(-sampled(cases.length, 2)), withHosts]) {
     for (const { name, breaches, zoneViolations } of runCase(given)) {
       seen.add(name);
       t.deepEqual(breaches, [], `${name}, ${JSON.stringify(given)}`);

@@ -9,6 +9,7 @@ import { formatHeaders, parseHeaders } from '../../../../src/protocol/transport/
 import { NatsReader } from '../../../../src/protocol/transport/nats-reader.js';
 import { NatsWriter, type Output } from '../../../../src/protocol/transport/nats-writer.js';
 import { fc } from '../../../support/fast-check.js';
+import { assertSameBytes } from '../../../support/same-bytes.js';
 
 /** Feeds the stream to a reader, at most the next of these lengths at a time. */
 function eventsOf(stream: Buffer, reads: readonly number[], isPushed = false): readonly unknown[] {
@@ -60,7 +61,7 @@ test('the events do not depend on how the stream is split, and payloads stay int
       return [Buffer.from(`${fields.join(gap)}\r\n`), block, frame.payload, Buffer.from('\r\n')];
     });
     const sent = frames.map((one) => (typeof one === 'string' ? operations[one] : { ...one, noResponders: false }));
-    t.deepEqual(eventsOf(Buffer.concat(stream), reads, isPushed), sent);
+    assertSameBytes(t, eventsOf(Buffer.concat(stream), reads, isPushed), sent);
   });
   fc.assert(property, { numRuns: 100 });
 });

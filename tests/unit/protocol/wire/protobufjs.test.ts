@@ -19,6 +19,7 @@ import {
   stepReference,
   transactionAnswerReference,
 } from '../../../support/protobufjs-codecs.js';
+import { sampled } from '../../../support/sampled.js';
 import {
   commandBatch,
   envelope,
@@ -200,7 +201,7 @@ for (const [name, one] of Object.entries(cases)) {
       }),
       { numRuns: 1000 },
     );
-    t.true(read > 50 && refused > 50, `${read} read, ${refused} refused`);
+    t.true(Math.min(read, refused) > sampled(50, 2), `${read} read, ${refused} refused`);
   });
 
   test(`${name}: arbitrary fields decode as in protobufjs, or both refuse them`, (t) => {
@@ -215,7 +216,7 @@ for (const [name, one] of Object.entries(cases)) {
       }),
       { numRuns: 3000 },
     );
-    t.true(read > 50 && refused > 50, `${read} read, ${refused} refused`);
+    t.true(Math.min(read, refused) > sampled(50, 2), `${read} read, ${refused} refused`);
   });
 
   test(`${name}: fields of a later version are skipped, wherever they are`, (t) => {

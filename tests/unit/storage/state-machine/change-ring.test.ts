@@ -8,6 +8,7 @@ import { KeyChange } from '../../../../src/protocol/wire/index.js';
 import { type ChangeHead, ChangeRing } from '../../../../src/storage/state-machine/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { listOf } from '../../../support/list-of.js';
+import { sampled } from '../../../support/sampled.js';
 
 const step = fc.record({
   shard: fc.nat(2),
@@ -61,7 +62,7 @@ test('the ring returns all changes after a revision in order, or none if some ar
     }
   });
   fc.assert(property, { numRuns: 200 });
-  t.true(known > 1000 && forgotten > 100, `${known} answers, ${forgotten} times forgotten`);
+  t.true(known > sampled(1000) && forgotten > sampled(100), `${known} answers, ${forgotten} times forgotten`);
 });
 
 test('changes before the first one that the ring received are unknown', (t) => {

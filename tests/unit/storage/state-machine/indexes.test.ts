@@ -14,6 +14,7 @@ import {
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
 import type { SnapshotPreload } from '../../../../src/storage/state-machine/index.js';
 import { findAll, indexOn, plainKeys } from '../../../support/index-fixture.js';
+import { sampled } from '../../../support/sampled.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { bucket, type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
@@ -96,7 +97,7 @@ test('index results match the data after every entry', async (t) => {
   const fixture = await StoreFixture.start({ pending, cacheBytes: 3000 });
   fixture.store.indexes.use(indexes, 10);
   await built(fixture);
-  for (let at = 0; at < 150; at++) {
+  for (let at = 0; at < sampled(150, 40); at++) {
     const commands = Array.from({ length: randomBetween(random, 1, 4) }, next);
     await fixture.apply({ featureLevel: newestFeatureLevel, commands });
     if (randomBetween(random, 0, 3) === 0) await pause(0);

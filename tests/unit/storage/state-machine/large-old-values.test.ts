@@ -10,6 +10,7 @@ import { CommandBuilder } from '../../../../src/node/multiraft/groups/command-bu
 import { CommandKind, encodeStep, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
 import type { Outcome } from '../../../../src/storage/state-machine/index.js';
 import { putOperation } from '../../../support/put-operation.js';
+import { assertSameBytes } from '../../../support/same-bytes.js';
 import { bucket, type CommandSpec, command, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 
@@ -83,7 +84,7 @@ test('one large entry leaves the same outcomes and bytes as its commands one by 
   const [whole, single] = [(await filled()).fixture, (await filled()).fixture];
   const expected: Outcome[] = [];
   for (const one of commands) expected.push(...(await single.apply({ commands: [one] })));
-  t.deepEqual(await whole.apply({ commands }), expected);
+  assertSameBytes(t, await whole.apply({ commands }), expected);
   t.deepEqual(
     [whole, single].map(({ store }) => store.oldValues.counters.entriesAppliedAlone),
     [1, 0],

@@ -18,8 +18,11 @@ const end = (revision: number, key = name): CommandSpec => ({ kind: CommandKind.
 const expire = (key: string, revision: number): CommandSpec => ({ kind: CommandKind.ExpireLeased, key, revision });
 const put = (key: string, revision: number, value = 'x'): CommandSpec => ({ key, value, lease: [name, revision] });
 
-async function started() {
-  const fixture = await StoreFixture.start();
+/** A cache that holds the whole entry, which would otherwise be moved from segment to segment until it is written. */
+const largeCache = { cacheBytes: 64_000_000 };
+
+async function started(options = {}) {
+  const fixture = await StoreFixture.start(options);
   const apply = async (...commands: readonly CommandSpec[]) => {
     const outcomes = await fixture.apply({ timeMs: 1000, featureLevel: newestFeatureLevel, commands });
     return outcomes.map(({ code, revision, found }) => [code, revision, found]);
@@ -152,7 +155,7 @@ test('the leases of a removed bucket are removed with it', async (t) => {
 });
 
 test('a shard has a limit of leases', async (t) => {
-  const { apply } = await started();
+  const { apply } = await started(largeCache);
   await apply(...Array.from({ length: maxLeases }, (_, at) => grant(`{jobs}/${at}`)));
   t.deepEqual(await apply(grant()), [[tooLarge, 0, false]]);
   await apply(end(1, '{jobs}/0'));
@@ -160,7 +163,7 @@ test('a shard has a limit of leases', async (t) => {
 });
 
 test('a shard has a limit of leased keys', async (t) => {
-  const { apply } = await started();
+  const { apply } = await started(largeCache);
   await apply(grant(), ...Array.from({ length: maxAttachedKeys }, (_, at) => put(`{jobs}/${at}`, 1)));
   t.deepEqual(await apply(put('{jobs}/more', 1)), [[tooLarge, 0, false]]);
   await apply({ key: '{jobs}/0', value: 'not leased' });

@@ -322,17 +322,19 @@ test('all mutations that accumulate while the engine is slow form one batch', (t
     name.writeUInt32BE(each);
     table.put(into, 0, one, name, 1, 0, emptyBytes, false, false, emptyBytes, 0);
   }
-  const written = new Set<number>();
+  const written = new Uint8Array(most);
+  let puts = 0;
   let begun = 0;
   let last = Number.POSITIVE_INFINITY;
   const put = (dataKeyBytes: Buffer): void => {
-    written.add(dataKeyBytes.readUInt32BE(7));
+    written[dataKeyBytes.readUInt32BE(7)] = 1;
+    puts++;
     const ring = ringOfDataKey(dataKeyBytes);
     if (ring < last) begun++;
     last = ring;
   };
   writeAll(table, into, { put, delete: () => {}, size: 0, write: () => {} });
-  t.is(written.size, most);
+  t.deepEqual([puts, written.indexOf(0)], [most, -1]);
   t.is(begun, 2, 'in order, as far as it is sorted together');
   t.is(table.unwritten, most);
   table.onWritten([into]);

@@ -11,12 +11,14 @@ import { randomBetween, seededRandom, systemClock } from '../../../../src/base/i
 import { nodeDisk, openWal } from '../../../../src/storage/wal/index.js';
 import { batchesIn, type Milestone, segmentBytes, writeHistory } from '../../../crash/log-history.js';
 import { cutAt, difference, isSame, judgeCut, judgeFlip, lastBatch } from '../../../crash/log-judge.js';
+import { assertSameBytes } from '../../../support/same-bytes.js';
+import { sampled } from '../../../support/sampled.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const commits = 70;
-const batchesCutEverywhere = 4;
-const flips = 500;
+const batchesCutEverywhere = sampled(4, 1);
+const flips = sampled(500);
 
 let history: readonly Milestone[] = [];
 
@@ -26,7 +28,7 @@ test.before(async (t) => {
 });
 
 test('the same seed writes the same files', async (t) => {
-  t.deepEqual(await writeHistory(seededRandom(seed), commits), history);
+  assertSameBytes(t, await writeHistory(seededRandom(seed), commits), history);
 });
 
 test('a log cut at any byte of its last batches reads back as acknowledged', async (t) => {

@@ -13,6 +13,7 @@ import {
   recordHeaderBytes,
 } from '../../../../src/storage/wal/record.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
+import { isFullRun } from '../../../support/sampled.js';
 import {
   committed,
   entriesOf,
@@ -147,7 +148,8 @@ test('after a flipped bit in a reused file all acknowledged data are recovered, 
   const { after, path, start, index } = await lastWrite();
   const bytes = after.get(path) as Buffer;
   const seen = { exact: 0, reported: 0, lastCut: 0 };
-  for (let bit = 0; bit < bytes.length * 8; bit += 3) {
+  const stepBits = isFullRun ? 3 : 29;
+  for (let bit = 0; bit < bytes.length * 8; bit += stepBits) {
     const disk = MemoryDisk.of(after);
     disk.flipBit(path, bit);
     const wal = await openLog(disk, { segmentBytes });

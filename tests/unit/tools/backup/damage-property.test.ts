@@ -220,7 +220,7 @@ test('random damage never breaks the rules of create, prune, ls and restore', as
       }
     },
   );
-  await fc.assert(property, { numRuns: 40, includeErrorInReport: true });
+  await fc.assert(property, { numRuns: 40, sampleRuns: 20, includeErrorInReport: true });
   t.log([...seen].sort().join(', '));
   for (const expected of ['ok', 'damaged', 'full after damage', 'pruned']) t.true(seen.has(expected), expected);
 });

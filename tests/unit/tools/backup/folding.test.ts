@@ -20,6 +20,7 @@ import { encodePoint, pointName } from '../../../../src/tools/backup/points.js';
 import { keyLines } from '../../../../src/tools/backup/reading.js';
 import { MemoryStorage, type Storage } from '../../../../src/tools/backup-targets/index.js';
 import { useGzipAtOnce } from '../../../support/gzip-at-once.js';
+import { sampled } from '../../../support/sampled.js';
 
 const startMs = Date.parse('2026-12-18T10:00:00Z');
 const old = 1;
@@ -92,7 +93,7 @@ test('a backup folded from points has the same content as the points', async (t)
   useGzipAtOnce(t);
   await initHash();
   const { signal } = new AbortController();
-  for (let seed = 1; seed <= 60; seed++) {
+  for (let seed = 1; seed <= sampled(60); seed++) {
     const store = await archived(seed);
     const chain = await findMoment(store);
     const base = (await readManifest(store, 'first')) as Manifest;

@@ -22,6 +22,7 @@ import { encodeRemovalsFrom, removalKey } from '../../../../src/storage/state-ma
 import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
 import type { Line } from '../../../../src/tools/backup/records.js';
 import { type Copied, fullCopy, restoredLines, textOfLines } from '../../../support/restored-lines.js';
+import { sampled } from '../../../support/sampled.js';
 import { type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
 
 const slotMs = 60_000;
@@ -257,8 +258,9 @@ class Run {
 const nameOf = ({ bucket, key }: Line): string => `${bucket}/${key}`;
 
 test('an incremental copy on top of its base equals a full copy', async (t) => {
+  const seeds = sampled(12, 2);
   let increments = 0;
-  for (let seed = 1; seed <= 12; seed++) {
+  for (let seed = 1; seed <= seeds; seed++) {
     const run = new Run(seed);
     try {
       await run.play(250);
@@ -268,7 +270,7 @@ test('an incremental copy on top of its base equals a full copy', async (t) => {
     }
     increments += run.increments;
   }
-  t.true(increments > 100, `${increments} copies were told as changes`);
+  t.true(increments > (100 * seeds) / 12, `${increments} copies were told as changes`);
 });
 
 test('the comparison finds base-older-than-deletions', async (t) => {

@@ -191,13 +191,13 @@ test('an unexpected error ends the run at once', async (t) => {
 });
 
 test('an endless load runs until it is stopped, and then waits for the operations in flight', async (t) => {
-  const operate = (clock: VirtualClock): Promise<void> => pause(clock, 30);
-  const set = setUp({ endMs: Number.POSITIVE_INFINITY, operate, rate: 100, inFlight: 1000 });
+  const operate = (clock: VirtualClock): Promise<void> => pause(clock, 300);
+  const set = setUp({ endMs: Number.POSITIVE_INFINITY, operate, rate: 10, inFlight: 1000 });
   const ran = set.load.run();
   await set.clock.advance(3_600_000);
   set.load.stop();
   await set.clock.until(ran);
-  t.is(set.clock.nowMs(), 3_600_030);
-  t.is(set.measurements.ok, 360_001);
+  t.is(set.clock.nowMs(), 3_600_300);
+  t.is(set.measurements.ok, 36_001);
   t.deepEqual([set.load.neverSent, set.clock.armed], [0, 0]);
 });

@@ -235,7 +235,7 @@ test('what an application may publish reaches only its grants, and a permission 
     [roots, [parseGrant('orders.web.>')], ['webshop', '>'], 'orders'],
     [roots, ['orders.web.>', 'kv'].map(parseGrant), ['webshop', 'web'], 'orders'],
   ];
-  await fc.assert(property, { numRuns: 16, examples, includeErrorInReport: true });
+  await fc.assert(property, { numRuns: 16, sampleRuns: 1, examples, includeErrorInReport: true });
   const methods = 'batch bucketNamed count delete find findCount findRank get put run scan transact watch';
   t.is([...reached].sort().join(' '), methods, 'the requests got through the parsers');
 });
@@ -263,7 +263,7 @@ test('an application receives the announcements of its grants, and no others', (
       t.true(isGranted(grants, { bucket, key }), subject);
     }
   });
-  fc.assert(property);
+  fc.assert(property, { sampleRuns: 100 });
   t.true(heard > 0);
 });
 

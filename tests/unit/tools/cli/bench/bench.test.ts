@@ -106,7 +106,7 @@ test('the keys that are read exist, and the report says how they were read', asy
   const { client, out } = await bench(['--op', 'get', '-N', '50', '-S', '1', '-C', '2', '-o', 'json']);
   t.is(client.entries.size, 50);
   t.is(JSON.parse(out.toString()).setting.consistency, 'linearizable');
-  const leaderless = await jsonOf('--op', 'get', '-N', '50', '-S', '1', '-b', 'carts');
+  const leaderless = await jsonOf('--op', 'get', '-N', '50', '-S', '1', '-C', '2', '-b', 'carts');
   t.is(leaderless.setting.consistency, 'quorum');
 });
 

@@ -341,6 +341,8 @@ export const roots = {
   'src/node/serve.ts': nodeModules,
   'src/node/services.ts': nodeModules,
   'src/index.ts': ['base', 'client/direct', 'client/locks', 'client/sdk', 'protocol/transport'],
+  'src/client/index.ts': ['client/direct'],
+  'src/transport/index.ts': ['protocol/transport'],
   'src/tools/faults/main.ts': allowed['tools/faults'],
   'src/tools/test-supervisor/main.ts': allowed['tools/test-supervisor'],
   'src/harness/benchmarks/bare/member.ts': ['base', 'storage/engine', 'protocol/transport'],

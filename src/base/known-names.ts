@@ -41,6 +41,14 @@ function meant(word: string, known: readonly string[]): string | undefined {
   return known.find((name) => name.toLowerCase() === lower) ?? closest(word, known) ?? known.find(isPart);
 }
 
+/** Whether `word` is probably a mistake for a known name: a misspelling, an abbreviation, or the name with a suffix. */
+export function resembles(word: string, known: readonly string[]): boolean {
+  const lower = word.toLowerCase();
+  const names = known.map((name) => name.toLowerCase());
+  const overlaps = (name: string): boolean => name.startsWith(lower) || lower.startsWith(name);
+  return closest(lower, names) !== undefined || (lower.length >= minPartLength && names.some(overlaps));
+}
+
 /** Truncates and quotes an untrusted name for use in a message. */
 const shown = (name: string): string =>
   /^[\w.-]+$/.test(name) && name.length <= maxShownNameLength

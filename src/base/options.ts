@@ -3,7 +3,8 @@
  * an option that the other lacks. A misspelt or mistyped option is refused: ignoring it could turn a conditional write into an unconditional one.
  */
 import { RingraftError } from './errors.js';
-import { unknownName } from './known-names.js';
+import { resembles, unknownName } from './known-names.js';
+import { warnOnce } from './warnings.js';
 
 export type OptionKind<Value = unknown> = {
   /** The expected type in words, for error messages. */
@@ -13,10 +14,12 @@ export type OptionKind<Value = unknown> = {
   readonly words?: readonly string[];
   /** The value may contain a password, so no message includes it. */
   readonly isSecret?: boolean;
-  /** Why the option is refused, whatever its value. */
+  /** Why the option is refused, if `accepts` is false. */
   readonly refusal?: string;
   /** The option is accepted but ignored, and never suggested. Ignoring it weakens no guarantee. */
   readonly isUnused?: boolean;
+  /** Why an unused option is ignored, if the caller should be warned. */
+  readonly warning?: string;
   /** Never set. It carries the type of the value for `OptionsOf`. */
   readonly type?: Value;
 };
@@ -51,11 +54,22 @@ export type KnownOptions = {
   /** The noun for messages, as in "unknown option" or "unknown field". */
   readonly noun: string;
   readonly kinds: ReadonlyMap<string, OptionKind>;
+  /** If set, an unknown name that resembles no option causes a warning about this call, instead of an error. */
+  readonly lenientCall?: string;
 };
 
 export const knownOptions = (description: OptionDescription, noun = 'option'): KnownOptions => ({
   noun,
   kinds: new Map(Object.entries(description)),
+});
+
+/**
+ * For a call that writes no key, and that release 0.2 let programs give any wider object, such as their own configuration.
+ * TypeScript accepts such an object too.
+ */
+export const lenientOptions = (call: string, description: OptionDescription): KnownOptions => ({
+  ...knownOptions(description),
+  lenientCall: call,
 });
 
 export const optionKind = <Value>(is: string, accepts: (value: unknown) => boolean): OptionKind<Value> => ({
@@ -99,6 +113,19 @@ export const optionKinds = {
 
 export const refused = (refusal: string): OptionKind => ({ is: 'absent', accepts: () => false, refusal });
 
+export const kindsOfAll = (names: Iterable<string>, kind: OptionKind): OptionDescription =>
+  Object.fromEntries([...names].map((name) => [name, kind]));
+
+/** Options of other calls, which a program may pass in a shared object. `call` ignores them with a warning. */
+export const ignoredBy = (call: string, names: Iterable<string>): OptionDescription =>
+  kindsOfAll(names, {
+    ...unused,
+    warning: `is ignored by ${call}`,
+    // Ignoring a signal that is already aborted would run a call that its caller has cancelled.
+    accepts: (value) => !(value instanceof AbortSignal && value.aborted),
+    refusal: 'is already aborted',
+  });
+
 export const oneOf = <const Word extends string>(words: readonly Word[]): OptionKind<Word> => ({
   is: `one of ${words.join(', ')}`,
   accepts: (value) => words.includes(value as Word),
@@ -126,9 +153,16 @@ export function wrongOption(options: unknown, known: KnownOptions): RingraftErro
     const value = options[name];
     if (value === undefined) continue;
     const kind = kinds.get(name);
-    if (kind?.accepts(value)) continue;
+    if (kind?.accepts(value)) {
+      if (kind.warning !== undefined) warnOnce(`the ${known.noun} ${name} ${kind.warning}`);
+      continue;
+    }
     // Some libraries add enumerable properties to `Object.prototype`.
     if (kind === undefined && name in Object.prototype) continue;
+    if (kind === undefined && known.lenientCall !== undefined && !resembles(name, usedNames(known))) {
+      warnOnce(`${known.lenientCall} ignores the ${mistakeIn(name, value, known)}`);
+      continue;
+    }
     return new RingraftError('BAD_REQUEST', mistakeIn(name, value, known), { fields: { [known.noun]: name } });
   }
   return undefined;
@@ -149,15 +183,17 @@ export function checkedOptions<Options extends object>(options: Options, known: 
   return own;
 }
 
-const noOptions = knownOptions({});
+/** Ignoring these changes how long a call may take, but not its result. */
+export const deadlineOptions = ['timeout', 'timeoutMs', 'signal'];
 
 /**
- * For a method that takes no options: throws BAD_REQUEST if one of its surplus arguments is an object with options.
- * Other surplus arguments are ignored, such as those that `Array.map` passes to its callback.
+ * For a method that takes no options: throws BAD_REQUEST if one of its surplus arguments is an object with an option that is
+ * not `ignored`. Other surplus arguments are accepted, such as those that `Array.map` passes to its callback.
  */
-export function refuseOptions(method: string, surplus: readonly unknown[]): void {
+export function refuseOptions(method: string, surplus: readonly unknown[], ignored = deadlineOptions): void {
   for (const argument of surplus.filter(isRecord)) {
-    const name = wrongOption(flattened(argument), noOptions)?.fields.option;
+    const known = knownOptions(ignoredBy(method.replace(/,$/, ''), ignored));
+    const name = wrongOption(flattened(argument), known)?.fields.option;
     if (name === undefined) continue;
     throw new RingraftError('BAD_REQUEST', `${method} takes no option ${name}`, { fields: { option: name } });
   }
@@ -194,13 +230,12 @@ function flattened(options: Readonly<Record<string, unknown>>): object {
   return Object.fromEntries([...names].map((name) => [name, options[name]]));
 }
 
-function mistakeIn(name: string, value: unknown, { noun, kinds }: KnownOptions): string {
-  const kind = kinds.get(name);
-  if (kind === undefined) {
-    const isTaken = ({ refusal, isUnused }: OptionKind): boolean => refusal === undefined && isUnused !== true;
-    const taken = [...kinds.keys()].filter((each) => isTaken(kinds.get(each) as OptionKind));
-    return unknownName(noun, name, taken);
-  }
+const usedNames = ({ kinds }: KnownOptions): string[] =>
+  [...kinds].filter(([, { refusal, isUnused }]) => refusal === undefined && isUnused !== true).map(([name]) => name);
+
+function mistakeIn(name: string, value: unknown, known: KnownOptions): string {
+  const kind = known.kinds.get(name);
+  if (kind === undefined) return unknownName(known.noun, name, usedNames(known));
   if (kind.refusal !== undefined) return `${name} ${kind.refusal}`;
   if (kind.words !== undefined && typeof value === 'string') return unknownName(name, value, kind.words);
   return `${name} is ${kind.is}, not ${kind.isSecret === true ? typeof value : described(value)}`;

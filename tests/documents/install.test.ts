@@ -16,6 +16,7 @@ import {
   install,
   npm,
   readJson,
+  runCommand,
 } from '../support/installed.js';
 import { inDirectory } from '../support/temporary-directory.js';
 
@@ -45,6 +46,10 @@ t.test('the packed store bootstraps a cluster, and the packed client uses it', (
     await inDirectory('installed', async (whole) => {
       await install(whole, join(packages, `ringraft-${version}.tgz`));
       checkContents(t, whole);
+      const oldImports = `import { connectClient } from 'ringraft/dist/src/client/index.js';
+        import { connectNats } from 'ringraft/dist/src/transport/index.js';`;
+      const imported = await runCommand(whole, process.execPath, '--input-type=module', '-e', oldImports);
+      t.equal(imported.code, 0, `the import paths of release 0.1 work: ${imported.stderr}`);
       t.ok(bytesIn(join(whole, 'node_modules', 'ringraft')) < maxPackageBytes, 'the package is small');
       t.same(withInstallScripts(join(whole, 'node_modules')), [], 'nothing runs when it is installed');
       await checkPrograms(t, whole, async (server) => {

@@ -368,14 +368,15 @@ story('what a transaction cannot honour is refused by name', async (t, { bucket,
   const request = (fields: object) => keys.transact(name, { do: [put], ...fields } as TransactionRequest);
   const ended = await transact(async (tx) => tx);
   const calls: readonly (readonly [RegExp, () => unknown])[] = [
-    [/unknown option op/, () => begin().when('k', wrong({ value: 1, op: '!=' }))],
+    [/op is not the comparison operator/, () => begin().when('k', wrong({ value: 1, op: '!=' }))],
     [/one of revision, value and number/, () => begin().when('k', { value: undefined }).run()],
     [/does not guard/, () => begin().otherwise().when('k', { revision: 0 }).put('k', 1)],
     [/takes no option revision/, () => begin().get('k', ...wrong<[]>([{ revision: 3 }]))],
     [/lease is not supported/, () => begin().put('k', 1, wrong({ lease: { name: 'l', revision: 1 } }))],
     [/purge is not supported/, () => begin().delete('k', wrong({ purge: true }))],
-    [/unknown option ttl/, () => begin().delete('k', wrong({ ttl: '1h' }))],
+    [/unknown option keepTtl/, () => begin().delete('k', wrong({ keepTtl: true }))],
     [/requestId is an option of the whole/, () => begin().incr('k', 1, wrong({ requestId: 'r' }))],
+    [/signal is already aborted/, () => begin().put('k', 1, wrong({ signal: AbortSignal.abort() }))],
     [/at most one of/, () => begin().put('k', 1, { ifAbsent: true, ifValue: 1 })],
     [/not a duration: undefined/, () => begin().touch('k', wrong(undefined))],
     [/operation 2: by is a whole number/, () => begin().incr('k', 1.5).run()],
@@ -388,7 +389,7 @@ story('what a transaction cannot honour is refused by name', async (t, { bucket,
     [/get was called after/, () => ended.get(bucket, 'k')],
     [/then is called `do`/, () => request(JSON.parse('{"then":[]}'))],
     [/if is a list/, () => request({ if: { key: 'k', revision: 7 } })],
-    [/comparison 1: unknown field op/, () => request({ if: [{ key: 'k', revision: 0, op: '!=' }] })],
+    [/comparison 1: op is not the comparison operator/, () => request({ if: [{ key: 'k', revision: 0, op: '!=' }] })],
     [/revision is a whole number/, () => request({ if: [{ key: 'k', revision: 0.5 }] })],
     [/did you mean ttlMs/, () => request({ do: [{ ...put, ttl: 5 }] })],
     [/unknown field value/, () => request({ do: [put, { op: 'incr', key: 'k', value: '5' }] })],
@@ -402,6 +403,25 @@ story('what a transaction cannot honour is refused by name', async (t, { bucket,
   }
   t.is(await ending(() => inFunction(() => Promise.reject(new Error('mine')))), 'Error: mine');
   t.deepEqual(await values('written', 'k'), [undefined, undefined]);
+});
+
+story('shared options and earlier results are accepted', async (t, { bucket, keys, transact, values }) => {
+  const shared = { ttl: '1h', timeout: '5s', ifAbsent: false };
+  const { ifAbsent: _, ...ofCall } = shared;
+  await transact(async (tx) => ['a', 'b', 'c'].map((key) => tx.put(bucket, key, 1, shared)), ofCall);
+  const facts = { ...(await bucket.exists('a')) };
+  t.truthy(facts.expiresAtMs);
+  const run = () => bucket.transaction().when('a', facts).touch('a', 'forever', shared).delete('b', shared).run();
+  t.deepEqual([(await run()).succeeded, (await run()).succeeded], [true, false]);
+  t.is((await bucket.exists('a'))?.expiresAtMs, undefined);
+  const item = { key: 'c', value: '', ...(await keys.get(name, 'c')), ttlMs: 60_000, timeoutMs: 5000 };
+  await keys.transact(name, {
+    do: [
+      { op: 'delete', ...item },
+      { op: 'put', ...item, key: 'd' },
+    ],
+  });
+  t.deepEqual(await values('a', 'b', 'c', 'd'), [1, undefined, undefined, 1]);
 });
 
 story('overlapping reads of one key give one value', async (t, { s, bucket, keys }) => {

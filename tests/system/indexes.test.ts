@@ -173,7 +173,9 @@ t.test('both clients find, count and rank alike, with every option', async (t) =
     t.same([await rank(8, { limit: 9 }), await rank(8, { limit: 8 })], [8, undefined]);
     const shared = { consistency: 'lease', reverse: null, requestId: 'a' } as never;
     t.equal(await client.findCount('users', { region: { gte: 'us', lte: undefined } } as never, shared), count / 2);
-    for (const age of [undefined, new Date(), { gte: undefined }]) {
+    t.same(await found({ age: new Date() } as never), []);
+    t.same(await found({ age: { gte: undefined } } as never), all);
+    for (const age of [undefined, new Date(Number.NaN), { eq: undefined }]) {
       await t.rejects(found({ age } as never), { code: 'BAD_REQUEST' });
     }
   }

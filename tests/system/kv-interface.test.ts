@@ -14,6 +14,7 @@ import t from '#tap';
 import { Base64KeyCodec, Kvm, NoopKvCodecs } from '../../src/client/nats-kv/index.js';
 import { type AnyKv, collect, kvChecks } from '../support/kv-checks.js';
 import { readyCluster } from '../support/ready-cluster.js';
+import { warningWith } from '../support/warnings.js';
 
 const streams = mkdtempSync(join(tmpdir(), 'ringraft-streams-'));
 const natsConfig = `jetstream { store_dir: "${streams}" }`;
@@ -75,8 +76,13 @@ t.test('a bucket is created with the requested settings, opened if it exists, li
   t.equal(await kv.destroy(), true);
   await t.rejects((await kvm.open('made')).get('a'), { name: 'JetStreamApiError', code: 10059 });
   await t.rejects(kvm.create('mirror', { mirror: { name: 'other' } }), { message: /has no mirror/ });
-  await t.rejects(kvm.create('five', { replicas: 5 }), { message: /replicas is 5, but every bucket .* has 3/ });
-  await t.rejects((await kvm.open('five')).get('a'), { code: 10059 });
+  await t.rejects((await kvm.open('mirror')).get('a'), { code: 10059 });
+  const five = await kvm.create('five', { replicas: 5, history: 4, description: 'x'.repeat(2000), timeout });
+  const { replicas, history, description } = await five.status();
+  t.same([replicas, history, description], [3, 4, '']);
+  t.ok(await warningWith('replication factor 3, not 5 replicas'));
+  t.ok(await warningWith('bucket five was created without its description'));
+  await five.destroy();
 });
 
 t.test('a listing can have more buckets than the nodes admit concurrent counts', async (t) => {

@@ -24,6 +24,7 @@ import {
   type TransactionWork,
   toBytes,
   transactionWords,
+  ttlMsIn,
 } from '../direct/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
 import { checkBucketName } from './bucket-name.js';
@@ -50,7 +51,8 @@ function requestOf(work: TransactionWork, bucket: string | null): PublicKeyReque
   };
   if (work.op === 'put' || work.op === 'append') request.value = toBytes(work.value, 'value');
   if (work.op === 'incr') request.by = work.by ?? 1;
-  if ('ttlMs' in work && work.ttlMs !== undefined) request.ttlMs = work.ttlMs;
+  const ttlMs = ttlMsIn(work);
+  if (ttlMs !== undefined) request.ttlMs = ttlMs;
   if ('keepTtl' in work && work.keepTtl === true) request.keepTtl = true;
   if (work.ifAbsent === true) request.ifAbsent = true;
   if (work.ifRevision !== undefined) request.expectedRevision = work.ifRevision;

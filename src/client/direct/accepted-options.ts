@@ -9,6 +9,7 @@ import {
   isRecord,
   type OptionDescription as Kinds,
   type KnownOptions,
+  kindsOfAll,
   knownOptions,
   type OptionKind,
   optionKinds,
@@ -44,9 +45,6 @@ import type { BatchOperation, ReadOptions, WriteOptions } from './types.js';
 export const noOptions: ReadOptions & WriteOptions = Object.freeze({});
 
 const { number, text, object, anything, unused } = optionKinds;
-
-const kindsOfAll = (names: Iterable<string>, kind: OptionKind): Kinds =>
-  Object.fromEntries([...names].map((name) => [name, kind]));
 
 const meansNothing = (to: string): OptionKind => refused(`means nothing to ${to}`);
 
@@ -208,6 +206,8 @@ export function wrongConnectOption(options: object): RingraftError | undefined {
 
 /** Validates a timeout that is a positional argument. A caller could easily pass an options object by mistake. */
 export function checkedTimeoutMs(timeoutMs: number): number {
+  // JavaScript programs also pass digits from the environment.
+  if (typeof timeoutMs === 'string' && /^\d+$/.test(timeoutMs)) return Number(timeoutMs);
   checkArgument('timeoutMs', timeoutMs, optionKinds.milliseconds);
   return timeoutMs;
 }

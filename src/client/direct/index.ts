@@ -14,6 +14,6 @@ export {
 export { pagedWritesOf } from './paged-writes.js';
 export { snapshotsOf } from './snapshots.js';
 export * from './transactions/fields.js';
-export { namedKeys, receiptProbe } from './transactions/request.js';
+export { namedKeys, receiptProbe, ttlMsIn } from './transactions/request.js';
 export * from './transactions/types.js';
 export * from './types.js';

@@ -1,5 +1,5 @@
 /** One bucket with the `KV` interface of `@nats-io/kv`. */
-import { described } from '../../base/index.js';
+import { described, warnOnce } from '../../base/index.js';
 import {
   answerHeaders,
   hasWildcards,
@@ -53,6 +53,13 @@ function ttlOf(ttl: string): number {
   if (ms !== undefined && ms > 0) return Math.ceil(ms);
   const shown = typeof ttl === 'string' ? JSON.stringify(ttl) : described(ttl);
   throw refused(`${shown} is no time to live: 90s, 1h30m or seconds`);
+}
+
+function isMarkerTtl(ttl: string | undefined): boolean {
+  if (!ttl || ttl === 'never') return false;
+  if (ttlMsOf(ttl) !== undefined) return true;
+  warnOnce(`purge ignores its ttl, which must be a duration such as 90s, not ${described(ttl)}`);
+  return false;
 }
 
 /** For options where 0 and null mean absent. */
@@ -164,7 +171,8 @@ export class Bucket implements KV {
   }
 
   async delete(key: string, options: OptionsOfCall['delete'] = {}): Promise<void> {
-    return this.remove(key, checked(options, knownKvOptions.delete));
+    const { previousSeq } = checked(options, knownKvOptions.delete);
+    return this.remove(key, { previousSeq });
   }
 
   async purge(key: string, options: OptionsOfCall['purge'] = {}): Promise<void> {
@@ -190,7 +198,7 @@ export class Bucket implements KV {
   }
 
   private async remove(key: string, { previousSeq, ttl }: OptionsOfCall['purge'], purge?: true): Promise<void> {
-    const markers = ttl && ttl !== 'never' ? 'transient' : 'true';
+    const markers = isMarkerTtl(ttl) ? 'transient' : 'true';
     const options = { [requestHeaders.purge]: purge };
     const expected = unlessZero(previousSeq);
     if (!hasWildcards(key)) {
@@ -215,7 +223,8 @@ export class Bucket implements KV {
 
   async keys(filter?: string | string[], ...more: readonly unknown[]): Promise<QueuedIterator<string>> {
     checked({ filter }, knownKvOptions.keys);
-    if (more.some((argument) => argument !== undefined)) {
+    // `Array.map` passes an index after the filter.
+    if (typeof more[0] !== 'number' && more.some((argument) => argument !== undefined)) {
       throw refused('keys takes one argument: give several filters as a list');
     }
     const wanted = this.filter(filter);

@@ -20,7 +20,7 @@ import { type Information, type Requester, textOf, usualTimeoutMs } from './requ
 import type { KvStatus, NatsMessage } from './types.js';
 import type { Page } from './watch-requests.js';
 
-type BucketCommand = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
+export type BucketCommand = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
 
 /** The connections of `nats` 2 and 3 have this method. */
 type ManyResponses = {

@@ -1,7 +1,7 @@
 /** `Kvm`, the bucket manager, as a drop-in replacement for that of `@nats-io/kv`. */
-import { described } from '../../base/index.js';
+import { described, messageOf, warnOnce } from '../../base/index.js';
 import { Bucket } from './bucket.js';
-import { Cluster } from './cluster.js';
+import { type BucketCommand, Cluster } from './cluster.js';
 import { textOfName } from './codecs.js';
 import { isDenied, isStoreError, refused } from './errors.js';
 import { NoopKvCodecs, validateBucket } from './keys.js';
@@ -11,8 +11,12 @@ import type { JetStreamClient, KV, KvStatus, Lister, NatsConnection } from './ty
 
 type BucketOptions = OptionsOfCall['bucket'];
 
+const namesOtherStream = (bucket: string, { streamName }: BucketOptions): boolean =>
+  (streamName ?? `KV_${bucket}`) !== `KV_${bucket}`;
+
 /** Throws for a setting that Ringraft cannot give a new bucket. */
-function checkServed(options: BucketOptions): void {
+function checkServed(bucket: string, options: BucketOptions): void {
+  if (namesOtherStream(bucket, options)) throw refused('a bucket of Ringraft has no streamName', 'streamName');
   for (const name of ['mirror', 'sources', 'republish', 'placement', 'placementCluster'] as const) {
     if (options[name]) throw refused(`a bucket of Ringraft has no ${name}`, name);
   }
@@ -27,9 +31,6 @@ function checkedBucket(givenName: string, given: BucketOptions): { name: string;
   const name = textOfName('a bucket name', givenName);
   validateBucket(name);
   const options = checked(given, knownKvOptions.bucket);
-  if ((options.streamName ?? `KV_${name}`) !== `KV_${name}`) {
-    throw refused('a bucket of Ringraft has no streamName', 'streamName');
-  }
   return { name, options };
 }
 
@@ -40,6 +41,23 @@ function connectionOf(given: unknown): NatsConnection {
   const connection = ((given as { readonly nc?: unknown } | undefined)?.nc ?? given) as NatsConnection | undefined;
   if (typeof connection?.request === 'function') return connection;
   throw refused(`Kvm takes a NATS connection or a JetStream client, not ${described(given)}`);
+}
+
+/** If the cluster cannot store the description and metadata, the bucket is created without them, as in release 0.2. */
+async function createLabelled(
+  cluster: Cluster,
+  request: BucketCommand,
+  labels: object,
+  instead: string,
+): Promise<void> {
+  try {
+    await cluster.order({ ...request, ...labels }, instead);
+  } catch (error) {
+    const names = Object.keys(labels);
+    if (names.length === 0 || !(isStoreError(error, 'BAD_REQUEST') || isStoreError(error, 'TOO_LARGE'))) throw error;
+    await cluster.order(request, instead);
+    warnOnce(`bucket ${request.name} was created without its ${names.join(' and ')}: ${messageOf(error)}`);
+  }
 }
 
 export class Kvm {
@@ -70,35 +88,39 @@ export class Kvm {
   private async makeIfAbsent(name: string, options: BucketOptions): Promise<void> {
     const timeoutMs = timeoutMsOf(options);
     if (await this.isThere(name, options)) return;
-    checkServed(options);
-    const { ttl, maxValueSize = -1, history, replicas = 1, ordered, markerTTL, description, metadata } = options;
+    checkServed(name, options);
+    const { ttl, maxValueSize = -1, history, replicas = 1, ordered, markerTTL = 0, description, metadata } = options;
     const maxBytes = Math.max(options.max_bytes ?? 0, 0) || (options.maxBucketSize ?? 0);
     const cluster = this.cluster.withTimeout(timeoutMs);
     const instead = `kvctl bucket create ${name}`;
     const replication = replicas > 1 ? await cluster.replication(instead) : 1;
-    if (replicas > replication) {
-      throw refused(`replicas is ${replicas}, but every bucket of this cluster has ${replication}`, 'replicas');
-    }
     const request = {
       op: 'createBucket',
       name,
       ...(history ? { history } : {}),
       ...(ttl ? { ttlMs: ttl } : {}),
       ...(maxValueSize > 0 ? { maxValueBytes: maxValueSize } : {}),
-      ...(description ? { description } : {}),
-      ...(metadata && Object.keys(metadata).length > 0 ? { metadata } : {}),
       ...(ordered ? { ordered } : {}),
-      ...(ordered && markerTTL ? { markerTtlMs: markerTTL } : {}),
+      ...(ordered && markerTTL > 0 ? { markerTtlMs: markerTTL } : {}),
       ...(maxBytes > 0 ? { maxBytes } : {}),
     } as const;
-    await cluster.order(request, instead).catch(async (error: unknown) => {
+    const labels = {
+      ...(description ? { description } : {}),
+      ...(metadata && Object.keys(metadata).length > 0 ? { metadata } : {}),
+    };
+    await createLabelled(cluster, request, labels, instead).catch(async (error: unknown) => {
       // Another client created it first.
       if (!isStoreError(error, 'CONFLICT')) throw error;
       if (ordered) await this.isThere(name, options);
     });
+    if (replicas > replication) {
+      warnOnce(`bucket ${name} has the cluster's replication factor ${replication}, not ${replicas} replicas`);
+    }
   }
 
   private bucket(name: string, options: BucketOptions): Bucket {
+    if (namesOtherStream(name, options))
+      warnOnce(`the option streamName is ignored: bucket ${name} is opened by its name`);
     const { codec = NoopKvCodecs() } = options;
     const timeoutMs = timeoutMsOf(options);
     return new Bucket({ asker: this.asker, cluster: this.cluster.withTimeout(timeoutMs), name, codec, timeoutMs });

@@ -4,9 +4,12 @@ import {
   callback,
   checkedOptions,
   type ExactOptionsOf,
+  ignoredBy,
   isRingraftError,
   type KnownOptions,
+  kindsOfAll,
   knownOptions,
+  lenientOptions,
   messageTtlOf,
   type OptionKind,
   type OptionsOf,
@@ -14,6 +17,7 @@ import {
   optionKind,
   optionKinds,
   orNull,
+  refused,
 } from '../../base/index.js';
 import { isCodecs, type KvCodecs } from './codecs.js';
 import { JetStreamApiError } from './errors.js';
@@ -44,8 +48,11 @@ const count = orNull(wholeNumber(0));
 const byteLimit = orNull(wholeNumber(-1));
 const revision = headerNumber('a revision, which is a whole number', 0);
 const timeout = orNull(headerNumber('a whole number of milliseconds from 1 on', 1));
-const storage = orNull<string>(oneOf(['file', 'memory']));
-const streamSetting: OptionKind = orNull(optionKinds.object);
+
+/** For a setting whose value is never used, so that its form does not matter. */
+const anySetting = <Value>(): OptionKind<Value> => optionKind('a setting', (value) => !Number.isNaN(value));
+const storage = anySetting<string>();
+const streamSetting = anySetting<unknown>();
 
 const isText = optionKinds.text.accepts;
 const filter = optionKind<string | string[]>(
@@ -71,7 +78,7 @@ const bucketOptions = {
   codec: optionKind<KvCodecs>('{ key, value }, each with the functions encode and decode', isCodecs),
   /** Makes `create` open the bucket without creating it. */
   bindOnly: flag,
-  /** Refused unless it is `KV_` followed by the bucket's name. */
+  /** Any name but `KV_` followed by the bucket's name is refused when a bucket is created, and otherwise ignored with a warning. */
   streamName: text,
   /** The number of versions to keep per key, at most 64. */
   history: count,
@@ -79,18 +86,18 @@ const bucketOptions = {
   ttl: count,
   /** The maximum size of a value in bytes. -1 means the nodes' limit. */
   maxValueSize: byteLimit,
-  /** Every bucket has the cluster's replication factor. A higher number is refused. */
-  replicas: count,
+  /** Every bucket has the cluster's replication factor. A higher number causes a warning. */
+  replicas: anySetting<number>(),
   description: text,
   metadata: orNull(anObject<Record<string, string>>()),
   /** Accepted and ignored: every bucket is on disk, which also meets the guarantees of `memory`. */
   storage,
   /** Accepted and ignored: it changes no result. */
-  compression: flag,
+  compression: anySetting<boolean>(),
   /** Accepted and ignored: it only permits stale reads, and every read is linearizable. */
-  allow_direct: flag,
+  allow_direct: anySetting<boolean>(),
   /** For how many milliseconds an ordered bucket shows the marker of an expiry. Other buckets have no markers. */
-  markerTTL: count,
+  markerTTL: orNull(wholeNumber(-1)),
   /** The quota of an ordered bucket; -1 or 0 means no limit. A limit is refused when another bucket is created. */
   max_bytes: byteLimit,
   /** Refused when a bucket is created. */
@@ -131,12 +138,7 @@ const deleteOptions = {
 const purgeOptions = {
   ...deleteOptions,
   /** In an ordered bucket, any duration makes the marker stay for the bucket's `markerTTL`. Other buckets have no markers. */
-  ttl: orNull(
-    optionKind<string>(
-      'a duration such as 90s, 1h30m or seconds',
-      (value) => value === '' || value === 'never' || ttlMsOf(value) !== undefined,
-    ),
-  ),
+  ttl: anySetting<string>(),
 };
 
 const historyOptions = {
@@ -156,22 +158,32 @@ const watchOptions = {
   initializedFn: callback<() => void>(),
 };
 
+/** A write refuses names that no call has, because they could be meant as a condition. */
+const ofOtherCalls = Object.keys({ ...bucketOptions, ...watchOptions });
+const wrongFilters = kindsOfAll(['filter', 'prefix'], refused('cannot select keys: use the option key'));
+
 /** The options of each call, by its name. For `update`, `purgeDeletes` and `keys` they are positional arguments. */
 export const knownKvOptions = {
-  Kvm: knownOptions(kvmOptions),
-  bucket: knownOptions({ ...bucketOptions, ...olderBucketOptions, ...ownBucketOptions }),
-  put: knownOptions(putOptions),
+  Kvm: lenientOptions('Kvm', kvmOptions),
+  bucket: lenientOptions('a bucket of Kvm', { ...bucketOptions, ...olderBucketOptions, ...ownBucketOptions }),
+  put: knownOptions({
+    ...ignoredBy(
+      'put',
+      ofOtherCalls.filter((name) => name !== 'ttl'),
+    ),
+    ...putOptions,
+  }),
   update: knownOptions({ revision, timeout }, 'argument'),
-  get: knownOptions(getOptions),
-  delete: knownOptions(deleteOptions),
-  purge: knownOptions(purgeOptions),
+  get: lenientOptions('get', getOptions),
+  delete: knownOptions({ ...ignoredBy('delete', ofOtherCalls), ...deleteOptions }),
+  purge: knownOptions({ ...ignoredBy('purge', ofOtherCalls), ...purgeOptions }),
   purgeDeletes: knownOptions(
     { olderMillis: optionKind<number>('a number', (value) => typeof value === 'number' && !Number.isNaN(value)) },
     'argument',
   ),
   keys: knownOptions({ filter }, 'argument'),
-  history: knownOptions(historyOptions),
-  watch: knownOptions(watchOptions),
+  history: lenientOptions('history', { ...wrongFilters, ...historyOptions }),
+  watch: lenientOptions('watch', { ...wrongFilters, ...watchOptions }),
 } satisfies Record<string, KnownOptions>;
 
 /** Throws a `JetStreamApiError` that names the first unknown or mistyped option. */

@@ -3,10 +3,12 @@ import {
   anObject,
   checkedOptions,
   type ExactOptionsOf,
+  ignoredBy,
   knownOptions,
   type OptionsOf,
   oneOf,
   optionKinds,
+  orNull,
   RingraftError,
   refuseOptions,
   systemClock,
@@ -97,7 +99,7 @@ export type IndexInfo = {
 
 const indexOptions = {
   /** No two keys may have the same value. Resolves once that holds; NOT_UNIQUE names keys that share a value. */
-  unique: flag,
+  unique: orNull(flag),
   /**
    * Aborts the wait, and the call rejects with the signal's reason. The index is not dropped, and a second call resumes
    * its creation.
@@ -126,7 +128,8 @@ export const acceptedSettings = {
 export const knownAdministration = {
   settings: knownOptions(acceptedSettings, 'setting'),
   create: knownOptions({ ...acceptedSettings, ...creating }, 'setting'),
-  index: knownOptions(indexOptions),
+  /** An `IndexInfo` can be passed as the options. */
+  index: knownOptions({ ...ignoredBy('createIndex', ['bucket', 'name', 'on', 'timeout']), ...indexOptions }),
 };
 
 export type BucketInfo = Required<

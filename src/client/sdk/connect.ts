@@ -101,8 +101,8 @@ function withInboxHint(error: unknown): unknown {
 function optionsIn(first: unknown, second: StoreOptions | undefined): StoreOptions {
   const hasUrl = typeof first === 'string' || first instanceof URL || Array.isArray(first);
   if (!hasUrl) {
-    // `connect(process.env.URL, options)` with an unset variable must not drop the options.
-    if (second !== undefined)
+    // `connect(process.env.URL, options)` with an unset variable must not drop the options. A number is the index of `Array.map`.
+    if (second !== undefined && typeof second !== 'number')
       throw new RingraftError('BAD_REQUEST', 'connect takes a URL before its options, and got none');
     return checkedOptions(first as StoreOptions, connectOptions);
   }

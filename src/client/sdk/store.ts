@@ -2,9 +2,10 @@
 import {
   checkArgument,
   checkedOptions,
-  knownOptions,
+  lenientOptions,
   optionKind,
   optionKinds,
+  refused,
   systemClock,
   systemRandom,
 } from '../../base/index.js';
@@ -43,7 +44,11 @@ const bound = (given: Codec<unknown>): Codec<unknown> => ({
   decode: (stored) => given.decode(stored),
 });
 
-export const bucketOptions = knownOptions({ codec, keys: codec });
+export const bucketOptions = lenientOptions('store.bucket', {
+  codec,
+  keys: codec,
+  encode: refused('is part of a codec: pass { codec }'),
+});
 
 export class Store {
   /** @internal */

@@ -45,7 +45,7 @@ type Outcome<T> = { readonly result: T } | { readonly error: unknown };
 
 export async function transact<T>(parts: TransactParts, work: Work<T>, options: TransactionCallOptions): Promise<T> {
   checkArgument('the work of a transaction', work, optionKinds.action);
-  const outcome = await new Call(parts, work, checkedOptions(options, knownInTransactions.run)).outcome();
+  const outcome = await new Call(parts, work, checkedOptions(options, knownInTransactions.transact)).outcome();
   if ('error' in outcome) throw outcome.error;
   return outcome.result;
 }

@@ -12,6 +12,7 @@ import type {
 } from '../direct/index.js';
 import type { Coding } from './transaction.js';
 import {
+  ignoredByGet,
   knownInTransactions,
   type TransactionConditions,
   type TransactionWriteOptions,
@@ -120,7 +121,7 @@ export class Transacting {
     ...surplus: []
   ): Promise<Read | undefined> {
     const { name, keyBytes, value } = this.codingOf(bucket, 'get');
-    refuseOptions('get in a transaction', surplus);
+    refuseOptions('get in a transaction', surplus, ignoredByGet);
     const bytes = await this.footprint.read({ bucket: name, key: keyBytes(key) });
     return bytes === undefined ? undefined : value(key, bytes);
   }

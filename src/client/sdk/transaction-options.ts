@@ -1,18 +1,24 @@
 /** The options of transactions and of their operations: their descriptions, and the types derived from them. */
 import {
   checkedOptions,
+  deadlineOptions,
+  ignoredBy,
   type KnownOptions,
   knownOptions,
-  type OptionDescription,
   type OptionsOf,
   oneOf,
   optionKinds,
-  refused,
 } from '../../base/index.js';
-import { checkOneCondition, comparisonSigns } from '../direct/index.js';
+import {
+  checkOneCondition,
+  comparisonSigns,
+  readLevelOptions,
+  singleKeyOptions,
+  unusedInComparisons,
+} from '../direct/index.js';
 import { calling, conditions, expiring, keeping, millisecondsOf } from './options.js';
 
-const { number, text, bucketValue } = optionKinds;
+const { number, text, bucketValue, unused } = optionKinds;
 
 const running = {
   ...calling,
@@ -44,28 +50,20 @@ export type TransactionWriteOptions<Value> = OptionsOf<typeof writing, never, Va
 /** The options of `delete` and `touch` in a transaction. */
 export type TransactionConditions<Value> = OptionsOf<typeof conditions, never, Value>;
 
-const unsupported = refused('is not supported inside a transaction');
-const ofWhole = refused('is an option of the whole transaction');
-
-/**
- * Refuses, with a specific message, the single-key options that a program may leave in when it moves a call into a
- * transaction.
- */
-const ofOperation = (description: OptionDescription): KnownOptions =>
-  knownOptions({
-    ...{ lease: unsupported, purge: unsupported, field: unsupported },
-    ...{ timeout: ofWhole, signal: ofWhole, requestId: ofWhole },
-    ...description,
-  });
+export const ignoredByGet = [...deadlineOptions, ...readLevelOptions, 'ttl'];
 
 export const knownInTransactions = {
-  /** For `run` and `store.transact`. */
   run: knownOptions(running),
-  when: knownOptions(requirement),
+  transact: knownOptions({ ...running, ...ignoredBy('store.transact', [...readLevelOptions, 'ttl']) }),
+  when: knownOptions({ ...unusedInComparisons, key: unused, ...requirement }),
   /** For `put`, `incr` and `append`. */
-  write: ofOperation(writing),
+  write: knownOptions({ ...singleKeyOptions, ...writing }),
   /** For `delete` and `touch`. */
-  conditions: ofOperation(conditions),
+  conditions: knownOptions({
+    ...singleKeyOptions,
+    ...ignoredBy('delete and touch in a transaction', ['ttl']),
+    ...conditions,
+  }),
 } satisfies Record<string, KnownOptions>;
 
 /** The fields of an operation in a client's request. */
@@ -87,7 +85,7 @@ export function writeFieldsOf<Value>(
   checkOneCondition(given);
   const { ttl, keepTtl, ifAbsent, ifRevision, ifValue } = given;
   return {
-    ...(ttl !== undefined && { ttlMs: millisecondsOf(ttl) }),
+    ...(ttl !== undefined && known === knownInTransactions.write && { ttlMs: millisecondsOf(ttl) }),
     ...(keepTtl === true && { keepTtl }),
     ...(ifAbsent === true && { ifAbsent }),
     ...(ifRevision !== undefined && { ifRevision }),

@@ -4,6 +4,7 @@ import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionW
 import { unlessAborted } from './aborting.js';
 import { type Duration, millisecondsOf, timeoutOf } from './options.js';
 import {
+  ignoredByGet,
   knownInTransactions as known,
   type Requirement,
   type TransactionCallOptions,
@@ -80,7 +81,7 @@ export class Transaction<Read, Write = Read, Key = string> {
   }
 
   get(key: Key, ...surplus: []): this {
-    refuseOptions('get in a transaction', surplus);
+    refuseOptions('get in a transaction', surplus, ignoredByGet);
     return this.add(key, { op: 'get', key: this.coding.keyBytes(key) });
   }
 

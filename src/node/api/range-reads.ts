@@ -21,8 +21,6 @@ const usualTimeoutMs = 5000;
  * that a client has disconnected.
  */
 export const maxPageMs = 2000;
-/** How long a running count may exceed its timeout once other counts have had to wait. */
-const countGraceMs = 3000;
 /** The estimated memory of a running request: a page from a node, and its own response. */
 const bytesPerPage = 512 * 1024;
 
@@ -38,16 +36,11 @@ export type RangeTurn = {
 
 type Read<T> = (turn: RangeTurn) => Promise<T>;
 
-/** `graceMs` is how long the request may run beyond its timeout. */
-type Timing = { readonly arrivedMs: number; readonly timeoutMs: number; readonly graceMs?: () => number };
-
 export class RangeReads {
   /** Limits the bytes of the running and waiting requests. The queues limit their number. */
   readonly admission: Admission;
   private readonly pages: WorkQueue;
   private readonly counts: WorkQueue;
-  /** When a count last found all slots taken. */
-  private crowdedMs = Number.NEGATIVE_INFINITY;
 
   constructor(
     private readonly clock: Clock,
@@ -70,24 +63,18 @@ export class RangeReads {
   }
 
   page<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
-    return this.inTurn(this.pages, { arrivedMs: this.clock.nowMs(), timeoutMs: timeoutMs ?? usualTimeoutMs }, read);
+    return this.inTurn(this.pages, timeoutMs ?? usualTimeoutMs, read);
   }
 
-  /**
-   * A count cannot be resumed, and release 0.2 applied its timeout to each page, so its client may wait beyond the
-   * timeout. The count therefore continues while pages arrive, unless other counts need its slot.
-   */
+  /** A count cannot be resumed, so its timeout applies to the wait for a slot and to each page, not to the whole count. */
   count<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
-    const arrivedMs = this.clock.nowMs();
-    const namedMs = timeoutMs ?? maxTimeoutMs;
-    if (this.counts.figures.running >= maxRunningCounts) this.crowdedMs = arrivedMs;
-    const graceMs = (): number => (this.crowdedMs >= arrivedMs ? countGraceMs : maxTimeoutMs - namedMs);
-    return this.inTurn(this.counts, { arrivedMs, timeoutMs: namedMs, graceMs }, read);
+    return this.inTurn(this.counts, timeoutMs ?? maxTimeoutMs, read, maxTimeoutMs);
   }
 
-  private inTurn<T>(queue: WorkQueue, { arrivedMs, timeoutMs, graceMs }: Timing, read: Read<T>): Promise<T> {
+  private inTurn<T>(queue: WorkQueue, timeoutMs: number, read: Read<T>, maxRunMs = timeoutMs): Promise<T> {
+    const arrivedMs = this.clock.nowMs();
     const turn: RangeTurn = {
-      leftMs: () => arrivedMs + timeoutMs + (graceMs?.() ?? 0) - this.clock.nowMs(),
+      leftMs: () => arrivedMs + maxRunMs - this.clock.nowMs(),
       pageLeftMs: () => arrivedMs + Math.min(timeoutMs, maxPageMs) - this.clock.nowMs(),
       shareBytes: () => this.limits.maxBytes / 2 / Math.max(1, this.pages.figures.running),
     };

@@ -50,13 +50,20 @@ export async function configureStream(
     );
   }
   if (known?.merging !== undefined) return leaderlessRefusal(operation, known);
-  // Labels are ignored if they cannot be stored, as they were in release 0.2.
-  const wanted = wantedSettings(parts.managesBuckets ? config : { ...config, description: null, metadata: null });
-  if ('error' in wanted) return wanted;
   const isUpdate = operation === 'STREAM.UPDATE' && parts.managesBuckets;
+  // Programs for release 0.2 open an administrator's bucket with labels and replicas that it lacks. The response has the real ones.
+  const isSharded = known !== undefined && known.ordered !== true;
+  const isUnlabelled = isSharded && known.description === undefined && known.metadata === undefined;
+  const ignoresLabels = !parts.managesBuckets || (isUnlabelled && !isUpdate);
+  const wanted = wantedSettings(ignoresLabels ? { ...config, description: null, metadata: null } : config);
+  if ('error' in wanted) return wanted;
   if (known !== undefined && !isUpdate) return unchanged(parts, map, known, config, wanted);
   if (known === undefined && isUpdate) return noStream;
-  const why = whyUnserved(name, config, map.replication);
+  const why = whyUnserved(
+    name,
+    isSharded ? { ...config, num_replicas: null, placement: null } : config,
+    map.replication,
+  );
   if (why !== undefined) return unserved(operation, why);
   if (known?.evict !== undefined && wanted.maxBytes === 0) {
     return unserved(operation, `bucket ${name} is a cache, and would lose its eviction policy: keep max_bytes`);

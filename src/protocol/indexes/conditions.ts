@@ -2,7 +2,7 @@
  * Secondary index query conditions: their object form, their text form, and the range of index keys (`Places`) that
  * they select.
  */
-import { described, isRecord, ownOptions, RingraftError } from '../../base/index.js';
+import { described, isRecord, ownOptions, RingraftError, warnOnce } from '../../base/index.js';
 import { allPlaces, checkedLength, type Places, placesLike, placesOf, placesOfPrefix, type Scalar } from './entries.js';
 import type { Source } from './source.js';
 
@@ -77,16 +77,24 @@ export function parseWhere(where: unknown): IndexSelection {
       'where names exactly one index, and what is asked of it: {"email":"anna@example.org"} or {"age":{"gte":18}}',
     );
   }
-  const [index, asked] = entry;
+  const [index, given] = entry;
+  const asked = storedForm(given);
   const isScalar = asked === null || ['string', 'number', 'boolean'].includes(typeof asked);
   const conditions = isScalar ? { eq: asked as Scalar } : conditionsIn(index, asked);
   placesFor(conditions);
   return { index, conditions };
 }
 
+/** A `Date`, or an id object with `toJSON`, stands for the string or number that a JSON value holds in its place. */
+function storedForm(operand: unknown): unknown {
+  const { toJSON } = (operand ?? {}) as { readonly toJSON?: unknown };
+  const stored: unknown = typeof toJSON === 'function' ? toJSON.call(operand) : undefined;
+  return typeof stored === 'string' || typeof stored === 'number' ? stored : operand;
+}
+
 /**
- * Validates the conditions and drops undefined ones. Only a literal `{}` matches everything: an undefined variable, a
- * `Date` or an id object has no conditions either, and must not match every key.
+ * Validates the conditions and drops undefined ones. Only a literal `{}` and a range without bounds match everything: an
+ * undefined value or an opaque object has no conditions either, and must not match every key.
  */
 function conditionsIn(index: string, asked: unknown): Conditions {
   const given = isRecord(asked) ? Object.entries(ownOptions(asked)) : [];
@@ -96,9 +104,15 @@ function conditionsIn(index: string, asked: unknown): Conditions {
       `what is asked of an index has ${conditionNames.join(', ')}, not ${unknown === undefined ? 'a list' : JSON.stringify(unknown[0])}`,
     );
   }
-  const defined = given.filter(([, operand]) => operand !== undefined);
+  const defined = given
+    .filter(([, operand]) => operand !== undefined)
+    .map(([name, operand]) => [name, storedForm(operand)]);
   if (defined.length > 0 || (given.length === 0 && isLiteral(asked))) return Object.fromEntries(defined);
   const what = given.length > 0 ? `${given.map(([name]) => name).join(' and ')} undefined` : described(asked);
+  if (given.length > 0 && given.every(([name]) => name !== 'eq')) {
+    warnOnce(`a find with ${what} matches everything in the index ${index}`);
+    return {};
+  }
   throw bad(
     `${index} is asked for ${what}, which is no condition: give a text, a number, true, false or null, or {} for all that the index has`,
   );

@@ -40,9 +40,12 @@ const mistypedValues: Readonly<Record<OptionType, readonly unknown[]>> = {
   word: ['banana', 7, null],
   signal: ['banana', null, {}],
   callback: ['banana', null],
-  operand: [undefined, new Date(0), Number.NaN, []],
+  operand: [undefined, new Date(Number.NaN), Number.NaN, []],
   any: [],
 };
+
+const isOpenBound = (option: Option, value: unknown): boolean =>
+  value === undefined && option !== 'eq' && option !== 'equals';
 
 /** Options that change what a call writes or returns. Every operation that does not take one must refuse it. */
 const foreignOptions: readonly Option[] = [
@@ -276,7 +279,9 @@ export class Cases {
   }
 
   private mistakesIn(door: Door, op: Op, option: Option): Mistake[] {
-    const values = mistypedValues[optionTypes[option]].filter((value) => door.canMistype(op, option, value));
+    const values = mistypedValues[optionTypes[option]].filter(
+      (value) => door.canMistype(op, option, value) && !isOpenBound(option, value),
+    );
     const mistyped = values.map((value): Mistake => ({ type: 'mistyped', option, value }));
     return isPositional(door.names(op)[option] ?? '') ? mistyped : [{ type: 'misspelt', option }, ...mistyped];
   }

@@ -175,7 +175,7 @@ export function clientDoors(client: RingraftClient, random: Random): Record<'dir
   const shared = {
     canMistype: (_op: Op, option: Option, value: unknown) =>
       !isPastDeadline(option, value) && (value !== null || !nullIsAbsent.includes(option)),
-    ignores: (op: Op) => sharedWithLists[op] ?? [],
+    ignores: (op: Op) => sharedWithLists[op] ?? ignoredWithWarning(op),
     omits: (op: Op) => (op === 'scan' ? ['more'] : []),
   };
   const several = ['getMany', 'putMany', 'deleteMany', 'getTogether', 'scan', 'count', 'find.where', 'txn'] as const;
@@ -197,4 +197,8 @@ export function clientDoors(client: RingraftClient, random: Random): Record<'dir
       send: (call) => asData(client, probing(call), call.mistake?.type === 'unknown' || toss()).catch(failureOf),
     },
   };
+}
+
+function ignoredWithWarning(op: Op): readonly Option[] {
+  return op.startsWith('txn.') && op !== 'txn.when' ? ['revision', 'ttlMs'] : [];
 }

@@ -227,6 +227,7 @@ const dataOps: readonly Op[] = [
 function canMistype(op: Op, option: Option, value: unknown): boolean {
   // As in every release, a transaction takes null for the default amount.
   if (op === 'txn.incr' && option === 'by') return value !== null;
+  if (option === 'unique') return value !== null;
   return option !== 'leaseRevision' && option !== 'inBucket' && !isPastDeadline(option, value);
 }
 
@@ -241,7 +242,8 @@ export function storeDoor(role: 'administrator' | 'application', store: Store, r
     lacks: { count: ['limit'] },
     // The model has no labels. tests/system/jetstream-default.test.ts checks them.
     ownNames: (op) => (op.endsWith('Bucket') ? ['description', 'metadata'] : []),
-    ignores: (op) => (op === 'findCount' ? ['reverse'] : []),
+    ignores: (op) =>
+      op === 'findCount' ? ['reverse'] : /^(transact|(txn|transact)\.(get|del))$/.test(op) ? ['ttlMs'] : [],
     omits: (op) => (queryOps.includes(op) ? ['more', 'consistency'] : []),
     // A lease is an object with a name and a revision.
     canSay: (call) =>

@@ -83,13 +83,18 @@ function describedIn(value: unknown, depth = 0): string[] {
   return Object.values(value).flatMap((each) => describedIn(each, depth + 1));
 }
 
+/** Names that the store only ignores with a warning, or refuses with a message of their own. */
+const unusedBySdk = words(
+  'bucket encode maxStalenessMs found bytes place type expiresAtMs maybeStale stalenessMs overlap op leaseRevision',
+);
+
 /** A refusal does not list options that are let through unused, so the descriptions are read as well. */
 async function descriptions({ direct, admin }: Opened['doors']): Promise<Comparison[]> {
   const namesIn = (door: Door): string[] => door.ops.flatMap((op) => Object.values(door.names(op)));
   const outside = Object.values(optionsOutsideModel).flatMap(words);
   const rows = [
     // `createBucket` accepts what `buckets` returned.
-    ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror', 'description', 'metadata']],
+    ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror', 'description', 'metadata', ...unusedBySdk]],
     ['client/direct', namesIn(direct)],
     ['client/nats-kv', words('filter olderMillis')],
   ] as const;

@@ -2,6 +2,7 @@
 import { headers } from 'nats';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { connect, connectClient, connectNats, isRingraftError } from '../../../src/index.js';
+import { warningWith } from '../warnings.js';
 import { hangTimeoutMs, knownIn, misspelt, unknownOption } from './door.js';
 import type { Opened } from './run.js';
 
@@ -167,6 +168,9 @@ async function refusalOf(call: () => unknown): Promise<string | undefined> {
   }
 }
 
+/** The calls that warn about an unknown option instead of refusing it. */
+const lenientCalls = ['store.bucket', 'new Kvm', 'kvm.open', 'kvm.create', 'kv.get', 'kv.history', 'kv.watch'];
+
 /** No option accepts NaN, except that in a header it is text. */
 const takesAnyText = ['Kv-Filter', 'Kv-Since', 'Kv-Beat'];
 
@@ -178,8 +182,11 @@ export async function faultsOutsideModel(opened: Opened): Promise<ReadonlyMap<st
     const known = optionsOutsideModel[title as keyof Calls].split(' ').filter(Boolean);
     const refusal = (options: object): Promise<string | undefined> => refusalOf(() => call(options as never));
     const found: string[] = [];
-    const message = await refusal({ [unknownOption]: 1 });
-    if (message === undefined) found.push('an unknown option is not refused');
+    const isLenient = lenientCalls.includes(title);
+    const unknown = isLenient ? `${unknownOption}${faults.size}` : unknownOption;
+    const refused = await refusal({ [unknown]: 1 });
+    const message = isLenient ? await warningWith(`${unknown};`) : refused;
+    if (message === undefined) found.push('an unknown option is not reported');
     const listed = (knownIn({ error: { message } }) ?? []).filter((name) => !name.endsWith('B64'));
     for (const name of listed) if (!known.includes(name)) found.push(`the test does not know the option ${name}`);
     for (const name of known) {

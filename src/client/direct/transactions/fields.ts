@@ -2,9 +2,12 @@
 import {
   anObject,
   checkedOptions,
+  deadlineOptions,
   described,
+  ignoredBy,
   isRecord,
   isRingraftError,
+  kindsOfAll,
   knownOptions,
   type OptionDescription,
   type OptionsOf,
@@ -74,27 +77,63 @@ export type FieldsOfPart<Description, Needed extends keyof Description> = Omit<O
   readonly [Name in Needed]: NonNullable<OptionsOf<Description>[Name]>;
 };
 
+/** A transaction is always linearizable, which satisfies each of these options. */
+export const readLevelOptions = ['consistency', 'readQuorum', 'maxStaleness', 'maxStalenessMs', 'available'];
+
 const unsupported = refused('is not supported inside a transaction');
-const ofWhole = refused('is an option of the whole transaction');
-const refusedInOperations = {
-  ...{ lease: unsupported, leaseRevision: unsupported, purge: unsupported, field: unsupported },
-  ...{ requestId: ofWhole, timeoutMs: ofWhole },
+
+/** The options that a program may leave in when it moves a single-key call into a transaction. */
+export const singleKeyOptions: OptionDescription = {
+  ...kindsOfAll(['lease', 'leaseRevision', 'field'], unsupported),
+  purge: { ...unsupported, accepts: (value) => value === false },
+  requestId: refused('is an option of the whole transaction'),
+  ...ignoredBy('an operation of a transaction', [...deadlineOptions, ...readLevelOptions]),
+};
+
+/** The fields of results. A program may build a comparison or an operation from the result of an earlier call. */
+const resultFields = ignoredBy('a transaction', [
+  'found',
+  'bytes',
+  'place',
+  'type',
+  'expiresAtMs',
+  'consistency',
+  'maybeStale',
+  'stalenessMs',
+  'overlap',
+]);
+
+export const unusedInComparisons: OptionDescription = {
+  ...resultFields,
+  op: {
+    ...refused('is not the comparison operator: use `is`'),
+    accepts: (value) => value === '=' || value === 'del' || Object.hasOwn(operationFields, String(value)),
+  },
 };
 
 const fields = (description: OptionDescription) => knownOptions(description, 'field');
 
 const knownRequest = fields({
   ...Object.fromEntries([['then', refused('is called `do` here')]]),
-  ...{ requestId: refused('belongs into the options'), timeoutMs: refused('belongs into the options') },
+  requestId: refused('belongs into the options'),
+  ...ignoredBy('a transaction, unless it is in the options', ['timeoutMs']),
   ...requestFields,
 });
-const knownComparison = fields(comparisonFields);
+const knownComparison = fields({ ...unusedInComparisons, ...comparisonFields });
 const knownReceipt = fields(receiptFields);
 const knownOperations = new Map(
   Object.entries(operationFields).map(([op, description]) => [
     op,
-    // As in a batch, a program may read keys back with the objects that wrote them.
-    fields({ ...refusedInOperations, ...(op === 'get' && { value: unused }), op: anything, ...description }),
+    fields({
+      ...singleKeyOptions,
+      ...resultFields,
+      ...ignoredBy('an operation of a transaction: a condition is called ifRevision', ['revision']),
+      // A program may read or delete keys with the objects that wrote them. The `value` of an `incr` is a mistake for `by`.
+      ...ignoredBy(`${op} in a transaction`, op === 'incr' ? [] : ['value', 'by', 'ttlMs']),
+      ...(op === 'get' && { value: unused }),
+      op: anything,
+      ...description,
+    }),
   ]),
 );
 

@@ -109,6 +109,10 @@ function bytesOf(work: TransactionWork): Buffer {
 
 export const keepsTtl = (work: TransactionWork): boolean => 'keepTtl' in work && work.keepTtl === true;
 
+/** A `get` or `delete` ignores the field. */
+export const ttlMsIn = (work: TransactionWork): number | undefined =>
+  work.op !== 'get' && work.op !== 'delete' && 'ttlMs' in work ? work.ttlMs : undefined;
+
 function operationOf(work: TransactionWork, place: number, bucketOf: BucketOf): TransactionOperation {
   const { bucketId, key } = keyNameOf(bucketOf(work.bucket), work.key);
   return {
@@ -116,7 +120,7 @@ function operationOf(work: TransactionWork, place: number, bucketOf: BucketOf): 
     bucketId,
     key,
     value: bytesOf(work),
-    ttlMs: 'ttlMs' in work ? (work.ttlMs ?? 0) : 0,
+    ttlMs: ttlMsIn(work) ?? 0,
     place,
     maxValueBytes: 0,
     maxVersions: 0,

@@ -1,5 +1,5 @@
 /**
- * Goal: every call of `ringraft/kv` honours or refuses all that it is given, and a watch outlives an entry that its codec cannot decode.
+ * Goal: every call of `ringraft/kv` honours, refuses or warns about all that it is given, and a watch outlives an entry that its codec cannot decode.
  * Method: a connection that records requests and answers from a script. The compiler holds the option names against both NATS packages.
  */
 import type * as current from '@nats-io/kv';
@@ -7,6 +7,7 @@ import type * as older from 'nats';
 import test from '#ava';
 import { Base64KeyCodec, Kvm, type NatsConnection, NoopKvCodecs } from '../../../../src/client/nats-kv/index.js';
 import type { OptionsOfCall } from '../../../../src/client/nats-kv/options.js';
+import { warningWith } from '../../../support/warnings.js';
 
 type Undescribed<Theirs, Call extends keyof OptionsOfCall> = Exclude<keyof Theirs, keyof OptionsOfCall[Call]>;
 
@@ -59,9 +60,8 @@ test('a wrong argument or option is refused by name, and nothing is sent', async
   for (const [target, method, args, message] of [
     [kvm, 'create', ['b', { histroy: 5 }], /unknown option histroy; did you mean history/],
     [kvm, 'create', ['b', { ttl: Number.NaN }], /ttl is a whole number/],
-    [kvm, 'create', ['b', { storage: 'tape' }], /unknown storage tape/],
+    [kvm, 'create', ['b', { ttlMs: 5 }], /unknown option ttlMs/],
     [kvm, 'create', ['b', { bindOnly: 'true' }], /bindOnly is true or false/],
-    [kvm, 'open', ['b', { streamName: 'KV_other' }], /has no streamName/],
     [kvm, 'open', ['b', { codec: Base64KeyCodec() }], /codec is \{ key, value \}/],
     [kvm, 'open', [undefined], /a bucket name is text, not undefined/],
     [kv, 'put', ['k', 'v', { previousSequence: 1 }], /unknown option previousSequence/],
@@ -79,7 +79,8 @@ test('a wrong argument or option is refused by name, and nothing is sent', async
     [kv, 'delete', ['k', { previousSeq: Number.NaN }], /previousSeq is a revision/],
     [kv, 'delete', ['k.*', { previousSeq: 3 }], /previousSeq .* cannot go with wildcards/],
     [kv, 'delete', [['a', 'b']], /a key is text, not a list/],
-    [kv, 'purge', ['k', { ttl: 'soon' }], /ttl is a duration/],
+    [kv, 'delete', ['k', { revision: 3 }], /unknown option revision/],
+    [kv, 'watch', [{ prefix: 'a' }], /prefix cannot select keys/],
     [kv, 'keys', [{ filter: 'a' }], /filter is text or a list of texts/],
     [kv, 'keys', ['a', 'b'], /give several filters as a list/],
     [kv, 'history', ['k'], /options are an object/],
@@ -99,7 +100,12 @@ test('a wrong argument or option is refused by name, and nothing is sent', async
 
 test('settings that a new bucket would lack are refused before it is made', async (t) => {
   const { kvm, sent } = scripted({ exists: { error: { code: 'NOT_FOUND', message: 'no bucket' } } });
-  for (const options of [{ maxBucketSize: 1000 }, { max_bytes: 1000 }, { placementCluster: 'east' }]) {
+  for (const options of [
+    { maxBucketSize: 1000 },
+    { max_bytes: 1000 },
+    { placementCluster: 'east' },
+    { streamName: 'KV_other' },
+  ]) {
     const error = await t.throwsAsync(kvm.create('b', options), { code: 10003 });
     t.like(error.cause, { fields: { option: Object.keys(options)[0] } });
   }
@@ -120,6 +126,30 @@ test('undefined is absent, and loosely typed arguments with one meaning are hono
   ] as const) {
     await call(kv, method, ...args);
     t.deepEqual([sent.at(-1)?.subject, sent.at(-1)?.headers], [subject, headers]);
+  }
+});
+
+test('one object of options serves several calls, which warn about what they ignore', async (t) => {
+  const { connection, sent } = scripted({ history: [{ op: 'put', value: 'v', revision: 4 }] });
+  const config = { cluster: 'c', name: 'b', storage: 'File', markerTTL: -1, streamName: 'KV_other' };
+  const kv = await new Kvm(connection, config).open(config.name, config);
+  const write = { previousSeq: 4, timeout: 100, ttl: 'soon' };
+  await kv.delete('k', write);
+  t.deepEqual(sent.at(-1)?.headers, { 'Kv-Expected-Revision': '4' });
+  await kv.purge('k', write);
+  t.deepEqual(sent.at(-1)?.headers, { 'Kv-Expected-Revision': '4', 'Kv-Purge': 'true' });
+  const watch = { key: 'k', include: 'history' };
+  for await (const entry of await kv.history(watch)) await kv.get(entry.key, entry);
+  t.deepEqual([sent.at(-1)?.subject, Object.values(sent.at(-1)?.headers ?? {})], ['kv.get.b.k', ['4']]);
+  t.is((await Promise.all(['a', 'b'].map(kv.keys, kv))).length, 2);
+  for (const text of [
+    'Kvm ignores the unknown option name',
+    'streamName is ignored',
+    'timeout is ignored by delete',
+    'purge ignores its ttl',
+    'history ignores the unknown option include',
+  ]) {
+    t.truthy(await warningWith(text), text);
   }
 });
 

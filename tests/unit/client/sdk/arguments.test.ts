@@ -2,14 +2,16 @@
  * Goal: a store honours every argument of a call, or refuses it by name before anything is sent.
  * Method: a store over the direct client and fake nodes. Arguments are passed as untyped JavaScript would pass them.
  */
+
 import test from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
 import type { Watcher } from '../../../../src/client/api/index.js';
 import type { RingraftClient } from '../../../../src/client/direct/index.js';
 import { leaderKey } from '../../../../src/client/locks/index.js';
-import { json, text } from '../../../../src/client/sdk/index.js';
+import { connect, json, text } from '../../../../src/client/sdk/index.js';
 import { Store } from '../../../../src/client/sdk/store.js';
 import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { warningWith } from '../../../support/warnings.js';
 
 async function startStore() {
   const { clock, cluster, client } = await startFixture();
@@ -68,7 +70,7 @@ const refusals: readonly (readonly [call: (started: Started) => unknown, message
   ],
   [({ store }) => store.bucket('default', wrong({ codek: text })), /^unknown option codek; did you mean codec\?$/],
   [({ store }) => store.bucket('default', wrong({ codec: json })), /^codec is a codec .* not a function$/],
-  [({ store }) => store.bucket('default', wrong(json())), /^unknown option encode/],
+  [({ store }) => store.bucket('default', wrong(json())), /^encode is part of a codec/],
   [({ store }) => store.bucket(wrong(undefined)), /^the name of a bucket is text, not undefined$/],
   [({ store }) => store.admin.createBucket('a', wrong({ op: 'removeBucket' })), /^unknown setting op/],
   [
@@ -149,6 +151,29 @@ test('undefined counts as absent, and the description of a bucket is accepted as
   await clock.until(store.admin.changeBucket('default', { ...info, ttl: '1s' }));
   t.like(orders[1], { op: 'configureBucket', name: 'default', ttlMs: 1000 });
   await t.notThrowsAsync(Promise.all(['a'].map(wrong(store.admin.removeBucket.bind(store.admin)))));
+});
+
+test('wider objects are accepted as options, with a warning', async (t) => {
+  const { clock, store, bucket, orders } = await startStore();
+  const declared = { name: 'default', codec: json() };
+  await clock.until(store.bucket(declared.name, declared).put('k', [1]));
+  t.is((await clock.until(bucket.get('k')))?.value, '[1]');
+  const index = { name: 'i', on: '$', unique: wrong(null) };
+  await clock.until(store.admin.createIndex('default', index.name, index.on, index));
+  await clock.until(store.admin.dropIndex('default', 'i', ...surplus([{ timeout: '5s' }])));
+  t.truthy((await clock.until(store.admin.map(wrong('5000')))).map);
+  t.like(orders, [{ op: 'createIndex', name: 'default', index: 'i' }, { op: 'dropIndex' }]);
+  for (const text of [
+    'store.bucket ignores the unknown option name',
+    'on is ignored by createIndex',
+    'timeout is ignored by dropIndex',
+  ]) {
+    t.truthy(await warningWith(text), text);
+  }
+});
+
+test('connect reads its options as the callback of Array.map', async (t) => {
+  await t.throwsAsync(Promise.all([{ servers: [] }].map(wrong(connect))), { message: /^which servers/ });
 });
 
 test('a numeric id names a lock or an election, as its digits do', (t) => {

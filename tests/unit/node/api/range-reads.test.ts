@@ -25,14 +25,17 @@ async function slowFixture(options: Options = {}, value = 'v'): Promise<ServiceF
 
 const codeIn = (body: string | Buffer): string | undefined => JSON.parse(body.toString()).error?.code;
 
-test('a count ends 3 s after its time-out if others had to wait, and asks for no further page', async (t) => {
+test('running counts finish although another one waits, which times out without asking for a page', async (t) => {
   const { bus, ask, clock, cluster } = await slowFixture();
   const body = Buffer.from(JSON.stringify({ timeoutMs: 1050 }));
   const counts = Array.from({ length: 5 }, () => bus.request('kv.count.default', body));
-  const codes = (await clock.until(Promise.all(counts))).map(({ payload }) => codeIn(payload));
-  t.deepEqual(codes, new Array(5).fill('TIMEOUT'));
+  const responses = await clock.until(Promise.all(counts));
+  t.deepEqual(
+    responses.map(({ payload }) => codeIn(payload) ?? JSON.parse(String(payload)).count),
+    [100, 100, 100, 100, 'TIMEOUT'],
+  );
   await clock.advance(10_000);
-  t.is(cluster.scanRequests, 4 * 41);
+  t.is(cluster.scanRequests, 4 * 100);
   t.is(JSON.parse((await ask('kv.count.default')).body).count, 100, 'without one it goes on while pages come');
 });
 

@@ -1,4 +1,5 @@
 /** Goal: index conditions, from the command line and from programs, map to the right intervals of the index order. */
+
 import test from '#ava';
 import {
   type Conditions,
@@ -9,6 +10,7 @@ import {
   placesFor,
 } from '../../../../src/protocol/indexes/index.js';
 import { fc } from '../../../support/fast-check.js';
+import { warningWith } from '../../../support/warnings.js';
 
 type Scalar = null | boolean | number | string;
 const wholeValue = [parseSource('$')];
@@ -129,9 +131,19 @@ test('an operator of another query language is understood or refused, and never 
   }
 });
 
-test('only a literal {} matches everything', (t) => {
-  const noConditions = [undefined, new Date(), /a/, new Map(), Buffer.alloc(0), [1n], new (class {})()];
-  for (const token of [...noConditions, { eq: undefined }, { gte: undefined, lte: undefined }, { gte: new Date() }]) {
+test('a Date is searched for as JSON stores it', (t) => {
+  t.deepEqual(parseWhere({ at: new Date(0) }).conditions, { eq: '1970-01-01T00:00:00.000Z' });
+  t.deepEqual(parseWhere({ at: { gte: new Date(0) } }).conditions, { gte: '1970-01-01T00:00:00.000Z' });
+});
+
+test('a range whose bounds are all undefined matches everything, with a warning', async (t) => {
+  t.deepEqual(parseWhere({ age: { gte: undefined, lte: undefined } }).conditions, {});
+  t.truthy(await warningWith('gte and lte undefined matches everything in the index age'));
+});
+
+test('an undefined or opaque value does not match everything', (t) => {
+  const noConditions = [undefined, new Date(Number.NaN), /a/, new Map(), Buffer.alloc(0), [1n], new (class {})()];
+  for (const token of [...noConditions, { eq: undefined }, { eq: undefined, lte: undefined }, { gte: /a/ }]) {
     t.throws(() => parseWhere({ token }), { code: 'BAD_REQUEST' }, String(token));
   }
   t.throws(() => parseWhere({ token: undefined }), { message: /^token is asked for undefined, which is no condition/ });

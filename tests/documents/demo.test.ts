@@ -9,10 +9,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import { isRunning, readState } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, type RunResult, runProgram } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { inDirectory } from '../support/temporary-directory.js';
-
-t.setTimeout(hangGuardMs);
 
 type Ground = { readonly cwd: string; readonly temporary: string; readonly env: Record<string, string> };
 

@@ -12,12 +12,9 @@ import { join } from 'node:path';
 import t from '#tap';
 import { freePorts } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, kvdPath, type RunResult, runProgram } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as inProcess } from '../support/kvctl.js';
 import { findNatsBinary } from '../support/nats-server.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const page = readFileSync('docs/deployment.md', 'utf8');
 const root = mkdtempSync(join(tmpdir(), 'ringraft-deployment-'));

@@ -3,7 +3,8 @@
  * and on a cluster of the page's own. Arguments name pages; none: all of them.
  *
  * - ```console: `$ command`, then what it prints, standard output and error together. Any number stands for any other, with its
- *   unit, any width for any other, and a line `...` for any lines. One shell runs a whole page. `npx kvctl` is `kvctl`.
+ *   unit, any width for any other, and a line `...` for any lines. One shell runs a whole page. `npx kvctl` is `kvctl`,
+ *   which mostly runs in this process (warm-kvctl.ts).
  *   `timeout -s INT 5` interrupts its command later if that has not yet printed as many lines as the page shows.
  * - ```ts and ```js: a block that begins with `import` begins a program, those behind it go on with it. It is compiled strictly and runs
  *   where its last block stands. `console.log(x); // 42` says what is printed.
@@ -23,25 +24,23 @@ import { type Page, PageRun } from './page.js';
 import { Shell } from './shell.js';
 import { stopClustersAtOnce, Workshop } from './workshop.js';
 
-/** Most of the time a page waits for processes to start. */
-const pagesAtATime = 3;
-
 /** A failure is about a line of a page, not about one of this test. */
 const elsewhere = { at: null, stack: '' };
 
-t.setTimeout(hangGuardMs);
 const root = mkdtempSync(join(tmpdir(), 'ringraft-documents-'));
 const workshop = new Workshop(root);
 const removeRoot = (): void => rmSync(root, { recursive: true, force: true, maxRetries: 5 });
 t.teardown(removeRoot);
 // Shells and local clusters outlive their parent. This handler must run before tap's, which ends the process.
+function onSignal(): void {
+  Shell.stopAll();
+  stopClustersAtOnce(root);
+  removeRoot();
+  process.exit(130);
+}
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-  process.prependOnceListener(signal, () => {
-    Shell.stopAll();
-    stopClustersAtOnce(root);
-    removeRoot();
-    process.exit(130);
-  });
+  process.prependOnceListener(signal, onSignal);
+  t.teardown(() => void process.off(signal, onSignal));
 }
 
 const docs = readdirSync('docs')
@@ -64,15 +63,10 @@ for (const { name, examples } of pages) {
   for (const example of examples) if (example.kind !== 'session') workshop.add(name, example);
 }
 const mistakes = await workshop.compile();
-// The longest pages start first, and the shorter ones fill the gaps.
-const stepsOf = ({ examples }: Told): number =>
-  examples.reduce((steps, example) => steps + (example.kind === 'session' ? example.commands.length : 1), 0);
-pages.sort((a, b) => stepsOf(b) - stepsOf(a));
 
-t.jobs = pagesAtATime;
 for (const page of pages) {
   const wrong = mistakes.get(page.name) ?? [];
-  t.test(page.path, { timeout: hangGuardMs, buffered: true }, async (t) => {
+  t.test(page.path, { timeout: hangGuardMs }, async (t) => {
     for (const { line, text } of wrong) t.fail(`${page.path}:${line}: ${text}`, { ...elsewhere });
     // Programs that did not compile cannot run.
     const examples = page.examples.filter(({ kind }) => wrong.length === 0 || kind === 'session');

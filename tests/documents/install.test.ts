@@ -5,7 +5,6 @@
 import { join } from 'node:path';
 import t from '#tap';
 import { packageRoot } from '../../src/base/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import {
   bytesIn,
   checkBundles,
@@ -19,8 +18,6 @@ import {
   runCommand,
 } from '../support/installed.js';
 import { inDirectory } from '../support/temporary-directory.js';
-
-t.setTimeout(hangGuardMs);
 
 const maxClientBytes = 5_000_000;
 /** RocksDB for four platforms is most of it. */

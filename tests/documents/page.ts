@@ -3,9 +3,9 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { connect } from '../../src/client/connection/index.js';
-import { areLeadersBalanced, missingOf } from '../../src/tools/health/index.js';
-import { localConfig, readState, serversOf, situationOf } from '../../src/tools/local-cluster/index.js';
+import { localConfig, readState, serversOf } from '../../src/tools/local-cluster/index.js';
 import { freePort } from '../support/nats-server.js';
+import { checkSettled } from '../support/settled.js';
 import { until } from '../support/until.js';
 import type { Command, Example, NamedFile, Program } from './blocks.js';
 import { isSameLine, isSameText, linesOf } from './printed.js';
@@ -41,7 +41,7 @@ const withPatientInterrupt = (command: string, lines: number): string =>
   command.replace(
     interrupted,
     (_, seconds: string, running: string) => `(
-      ${running} > .printed 2>&1 &
+      exec ${running} > .printed 2>&1 &
       sleep ${seconds}
       for _ in {1..600}; do [ "$(wc -l < .printed)" -ge ${lines} ] && break; sleep 0.1; done
       kill -INT $!; wait; cat .printed
@@ -62,7 +62,7 @@ export class PageRun {
     private readonly workshop: Workshop,
   ) {
     this.directory = workshop.directoryOf(page.name);
-    this.shell = new Shell({ directory: this.directory, environment: workshop.environment });
+    this.shell = new Shell({ directory: this.directory, environment: workshop.environment, kvctl: workshop.kvctl });
   }
 
   async run(): Promise<readonly Difference[]> {
@@ -102,8 +102,8 @@ export class PageRun {
     if (!printed.trimEnd().endsWith('exit code 0')) throw new Error(`${command}: ${printed}`);
   }
 
-  /** Whether every replica knows its leader, and no leadership is about to be transferred. */
-  private async areLeadersSettled(): Promise<boolean> {
+  /** After a start, leaderships still move to the preferred nodes. Pages show the leaders and the feature level. */
+  private async untilSettled(): Promise<void> {
     const state = readState(join(this.directory, '.ringraft'));
     if (state === undefined) throw new Error('no cluster of this page runs');
     const { cluster } = state;
@@ -113,13 +113,7 @@ export class PageRun {
       cluster,
       timeoutMs: limitMs,
     });
-    const situation = await situationOf(client, limitMs).finally(() => client.close());
-    return areLeadersBalanced(situation) && situation.nodes.every(({ id }) => missingOf(id, situation) === undefined);
-  }
-
-  /** After a start, leaderships still move to the preferred nodes. Pages show the leaders and the feature level. */
-  private async untilSettled(): Promise<void> {
-    await until('the leaders of the new cluster have settled', () => this.areLeadersSettled());
+    await until('the new cluster has settled', () => checkSettled(client)).finally(() => client.close());
     const settled = new RegExp(`: healthy$.*^level +${newestFeatureLevel}$`, 'ms');
     await until('the new cluster is healthy and at its feature level', async () => {
       const printed = await this.shell.run('kvctl cluster status', limitMs);

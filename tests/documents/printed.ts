@@ -4,8 +4,12 @@ const number = String.raw`\d+(?:[.,:]\d+)*`;
 const unit = String.raw`(?: ?(?:µs|ms|min|[smhd]|[kKMG]i?B|B)(?![\p{L}\p{N}]))?`;
 const quantity = new RegExp(number + unit, 'gu');
 
+/** The suffix in the name of a backup that was made in the same second as the one before. */
+const backupSuffix = /(?<=T\d\d-\d\d-\d\dZ)-\d+/g;
+
 /** A line without what may differ: numbers with their units, and the width of columns. */
-const essence = (line: string): string => line.trim().replace(/\s+/g, ' ').replace(quantity, '0');
+const essence = (line: string): string =>
+  line.trim().replace(/\s+/g, ' ').replace(backupSuffix, '').replace(quantity, '0');
 
 export const isSameLine = (said: string, printed: string): boolean => essence(said) === essence(printed);
 

@@ -8,10 +8,7 @@ import t from '#tap';
 import { connect } from '../../src/client/connection/index.js';
 import { type Cut, showPartition } from '../../src/tools/cli/quickstart/partition.js';
 import { isRunning, type LocalState, readState, serversOf } from '../../src/tools/local-cluster/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { inDirectory } from '../support/temporary-directory.js';
-
-t.setTimeout(hangGuardMs);
 
 type Ground = {
   readonly cut: Cut;

@@ -8,6 +8,7 @@ import { delimiter, dirname, join, resolve } from 'node:path';
 import { killLocalCluster } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, kvdPath } from '../support/cluster.js';
 import type { NamedFile, Program } from './blocks.js';
+import { WarmKvctl } from './warm-kvctl.js';
 
 const checkout = resolve(dirname(kvctlPath), '..', '..');
 
@@ -32,6 +33,7 @@ const compilerOptions = {
 export type Mistake = { readonly line: number; readonly text: string };
 
 export class Workshop {
+  readonly kvctl: WarmKvctl;
   private readonly programs: string;
 
   constructor(private readonly root: string) {
@@ -50,12 +52,13 @@ export class Workshop {
       symlinkSync(join(modules, name), join(root, 'node_modules', name), 'dir');
     }
     symlinkSync(checkout, join(root, 'node_modules', 'ringraft'), 'dir');
+    this.kvctl = new WarmKvctl(this.environment);
   }
 
-  /** No variable inherited from the caller may name another cluster. */
+  /** No variable inherited from the caller may name another cluster. Extra certificates slow down every start of Node. */
   get environment(): NodeJS.ProcessEnv {
     const own = Object.entries(process.env).filter(
-      ([name]) => !/^(KV|NATS_URL$|TAP|NODE_OPTIONS$|FORCE_COLOR$)/.test(name),
+      ([name]) => !/^(KV|NATS_URL$|TAP|NODE_OPTIONS$|NODE_EXTRA_CA_CERTS$|FORCE_COLOR$)/.test(name),
     );
     const PATH = [this.programs, dirname(process.execPath), process.env.PATH].join(delimiter);
     return { ...Object.fromEntries(own), PATH, HOME: join(this.root, 'home'), NO_COLOR: '1', TZ: 'UTC' };

@@ -18,13 +18,14 @@ import { run } from '../../src/tools/cli/index.js';
 export type RunResult = { readonly code: number | null; readonly stdout: Buffer; readonly stderr: string };
 
 export type KvctlOptions = {
-  readonly input?: string | Buffer;
+  readonly input?: string | Buffer | Readable;
   /** Added to the environment of this process. */
   readonly env?: Readonly<Record<string, string>>;
   /** Aborting it is Ctrl-C. */
   readonly signal?: AbortSignal;
   /** Called with each piece of standard output. */
   readonly onOutput?: (output: string) => unknown;
+  readonly onErrorOutput?: (output: string) => unknown;
 };
 
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
@@ -53,8 +54,8 @@ export async function kvctl(
   const stderr: Buffer[] = [];
   const io = {
     out: collecting(stdout, options.onOutput),
-    err: collecting(stderr),
-    in: Readable.from([Buffer.from(options.input ?? '')]),
+    err: collecting(stderr, options.onErrorOutput),
+    in: options.input instanceof Readable ? options.input : Readable.from([Buffer.from(options.input ?? '')]),
     env: { ...process.env, NO_COLOR: '1', ...options.env },
     signal: options.signal ?? new AbortController().signal,
   };

@@ -65,6 +65,7 @@ const isSame = (said: string, printed: string): boolean => isSameText(said.split
 test('figures and the width of columns may differ, words may not', (t) => {
   t.true(isSame('NODE  MEMORY\nn1    357.7 MB', 'NODE   MEMORY\nn3   1,024 KB'));
   t.true(isSame('started in 1.2 s at 127.0.0.1:4222', 'started in 900 ms at 127.0.0.1:39017'));
+  t.true(isSame('2026-12-23T05-02-11Z: 1 key', '2026-12-30T01-32-49Z-2: 1 key'));
   t.false(isSame('n1 is up', 'n1 is down'));
   t.false(isSame('2 nodes', 'nodes'));
   t.false(isSame('one', 'one\ntwo'));

@@ -17,7 +17,7 @@ const longAbsenceMs = [8000, 12_000] as const;
 /** The counters of a node's status that are summed over all its incarnations. */
 const summed = ['logTrims', 'snapshotsSent', 'snapshotsInstalled'] as const;
 export type Sums = Record<(typeof summed)[number] | 'segments', number>;
-type Life = { readonly node: NodeProcess; readonly startedMs: number; seen: Sums; isExpectedToEnd: boolean };
+type Life = { readonly node: NodeProcess; readonly seen: Sums };
 
 export class Nodes {
   kills = 0;
@@ -40,20 +40,20 @@ export class Nodes {
     if (this.isAbandoned) return;
     const node = this.cluster.startNode(id);
     const seen = { logTrims: 0, snapshotsSent: 0, snapshotsInstalled: 0, segments: 0 };
-    const life: Life = { node, startedMs: performance.now(), seen, isExpectedToEnd: false };
+    const life: Life = { node, seen };
     this.lives.set(id, life);
     this.starts++;
     void node.exited.then((code) => {
       for (const name of Object.keys(this.ended) as (keyof Sums)[]) this.ended[name] += life.seen[name];
       if (this.lives.get(id) === life) this.lives.delete(id);
-      if (life.isExpectedToEnd) return;
+      if (node.child.killed || this.isAbandoned) return;
       this.refused++;
       this.violations.add(`${id} ended by itself (exit code ${code}):\n${node.log.join('').slice(-keptLogBytes)}`);
     });
   }
 
   get running(): readonly string[] {
-    return [...this.lives].filter(([, { isExpectedToEnd }]) => !isExpectedToEnd).map(([id]) => id);
+    return [...this.lives].filter(([, { node }]) => !node.child.killed).map(([id]) => id);
   }
 
   /** Kills up to `most` running nodes at once, and restarts each after its own random delay. */
@@ -71,7 +71,6 @@ export class Nodes {
     if (victims.length === 2) this.together.two++;
     if (victims.length === this.cluster.nodeIds.length) this.together.all++;
     for (const [, life] of victims) {
-      life.isExpectedToEnd = true;
       life.node.child.kill('SIGKILL');
       this.kills++;
     }
@@ -85,7 +84,7 @@ export class Nodes {
   }
 
   private pick(most: number, maxAtOnce: number): readonly [string, Life][] {
-    const candidates = [...this.lives].filter(([, { isExpectedToEnd }]) => !isExpectedToEnd);
+    const candidates = [...this.lives].filter(([, { node }]) => !node.child.killed);
     const share = randomBetween(this.random, 1, 100);
     const wanted = Math.min(most, maxAtOnce, share <= 70 ? 1 : share <= 85 ? 2 : 3);
     while (candidates.length > wanted) candidates.splice(randomBetween(this.random, 0, candidates.length - 1), 1);
@@ -130,8 +129,7 @@ export class Nodes {
   /** Stops all nodes with SIGTERM, one after another, which frees their data directories. */
   async stopAll(): Promise<void> {
     this.polling = false;
-    for (const [id, life] of [...this.lives]) {
-      life.isExpectedToEnd = true;
+    for (const id of [...this.lives.keys()]) {
       const code = await this.cluster.signal(id, 'SIGTERM');
       if (code !== 0) this.violations.add(`${id} did not stop cleanly (exit code ${code})`);
     }
@@ -144,6 +142,5 @@ export class Nodes {
   /** From now on no node is restarted, and an exit is not a violation. */
   abandon(): void {
     this.polling = false;
-    for (const life of this.lives.values()) life.isExpectedToEnd = true;
   }
 }

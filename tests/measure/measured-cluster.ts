@@ -10,7 +10,7 @@ import { isRingraftError, messageOf } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { ClusterMap, NodeStatus } from '../../src/protocol/wire/index.js';
 import type { Violations } from '../crash/violations.js';
-import type { NodeProcess, TestCluster } from '../support/cluster.js';
+import type { TestCluster } from '../support/cluster.js';
 import { Stopped } from '../support/program-runner.js';
 import { lastLines, NodeLogs } from './node-logs.js';
 
@@ -18,8 +18,6 @@ import { lastLines, NodeLogs } from './node-logs.js';
 const settleLimitMs = 600_000;
 const statusTimeoutMs = 5000;
 const explainedShards = 3;
-
-type Life = { readonly node: NodeProcess; isExpectedToEnd: boolean };
 
 /** The cluster map and the status of every node at one moment. */
 export type Survey = { readonly map: ClusterMap; readonly statuses: readonly NodeStatus[] };
@@ -36,7 +34,6 @@ export class MeasuredCluster {
   readonly logs: NodeLogs;
   /** The timeout of `until`. */
   maxWaitMs = settleLimitMs;
-  private readonly lives = new Map<string, Life>();
   private ids: readonly string[];
   private readonly abandonment = new AbortController();
 
@@ -81,45 +78,39 @@ export class MeasuredCluster {
     if (this.isGivenUp) throw new Stopped();
     const startedMs = performance.now();
     const node = this.cluster.startNode(id, extra);
-    const life: Life = { node, isExpectedToEnd: false };
-    this.lives.set(id, life);
     let say: (atMs: number) => void = () => {};
     const servingMs = new Promise<number>((resolve) => {
       say = resolve;
     });
     this.logs.follow(id, node, () => say(performance.now()));
     void node.exited.then((code) => {
-      if (!life.isExpectedToEnd) this.violations.add(`${id} ended by itself (exit code ${code}):\n${lastLines(node)}`);
+      if (!node.child.killed && !this.isGivenUp)
+        this.violations.add(`${id} ended by itself (exit code ${code}):\n${lastLines(node)}`);
     });
     return { pid: node.child.pid ?? 0, startedMs, servingMs };
   }
 
   pidOf(id: string): number {
-    return this.lives.get(id)?.node.child.pid ?? 0;
+    return this.cluster.nodeOf(id).child.pid ?? 0;
   }
 
   /** Does not wait for the process to exit. */
   kill(id: string): void {
-    const life = this.lives.get(id);
-    if (life === undefined) throw new Error(`no such node: ${id}`);
-    life.isExpectedToEnd = true;
-    life.node.child.kill('SIGKILL');
+    this.cluster.nodeOf(id).child.kill('SIGKILL');
   }
 
   async untilEnded(id: string): Promise<void> {
-    await this.lives.get(id)?.node.exited;
+    await this.cluster.nodeOf(id).exited;
   }
 
   /** Sends SIGTERM, and returns how long the node took to exit. */
   async stopCleanly(id: string): Promise<number> {
-    const life = this.lives.get(id);
-    if (life === undefined) throw new Error(`no such node: ${id}`);
-    life.isExpectedToEnd = true;
+    const node = this.cluster.nodeOf(id);
     const beganMs = performance.now();
-    life.node.child.kill('SIGTERM');
-    const code = await life.node.exited;
+    node.child.kill('SIGTERM');
+    const code = await node.exited;
     // A node that has only just started has no signal handler yet, and nothing to shut down.
-    const wasStarting = life.node.child.signalCode === 'SIGTERM';
+    const wasStarting = node.child.signalCode === 'SIGTERM';
     if (code !== 0 && !wasStarting && !this.isGivenUp)
       this.violations.add(`${id} did not stop cleanly (exit code ${code})`);
     return performance.now() - beganMs;
@@ -128,7 +119,6 @@ export class MeasuredCluster {
   /** From now on, the exit of a node is not a violation. */
   abandon(): void {
     this.abandonment.abort();
-    for (const life of this.lives.values()) life.isExpectedToEnd = true;
   }
 
   /** Starts every node and connects as soon as one responds. */

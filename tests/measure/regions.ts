@@ -124,7 +124,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
     // Stop the nodes before their servers, or they would log errors.
     if (!measured.isGivenUp)
       await Promise.all(
-        measured.nodeIds.filter((id) => measured.pidOf(id) !== 0).map((id) => measured.stopCleanly(id)),
+        measured.nodeIds.filter((id) => measured.cluster.pidOf(id) !== undefined).map((id) => measured.stopCleanly(id)),
       );
     await brokers.stop();
   }

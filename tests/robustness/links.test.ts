@@ -8,10 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from '#tap';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { bridge, oneWay, slowConsumer, split } from '../../src/tools/faults/index.js';
-import { BrokerCluster, nodes, planned, timed, unheard, until } from '../support/broker-cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
-
-t.setTimeout(hangGuardMs);
+import { BrokerCluster, nodes, planned, timed, unheard } from '../support/broker-cluster.js';
+import { until } from '../support/until.js';
 
 const cluster = await BrokerCluster.proxied();
 const { control, config } = cluster;
@@ -78,19 +76,13 @@ t.test(
     const plan = bridge(nodes, 'n3');
     await control.inject({ id: 'bridge', ...plan });
     const givenUpMs = await timed(() =>
-      until(
-        () => cluster.dialledPorts(),
-        ({ length }) => length === 2,
-      ),
+      until('the cut route is closed', async () => (await cluster.dialledPorts()).length === 2),
     );
     t.comment(`the brokers gave the cut route up after ${givenUpMs} ms`);
     // A broker that reconnects is gossiped to the other brokers, which dial it.
     for (const from of ['nats-n1', 'nats-n2']) {
       await control.reset([{ from, to: 'nats-n3' }]);
-      await until(
-        () => cluster.probe(),
-        (reach) => unheard(reach).join() === planned(plan).join(),
-      );
+      await until('the route is back', async () => unheard(await cluster.probe()).join() === planned(plan).join());
     }
     // Dials caused by gossip follow at once; the extra second is for retries.
     await sleep(1000);
@@ -117,19 +109,13 @@ t.test('a node whose broker link is cut receives nothing until it heals', async 
     await far.flush('client');
     return heard;
   };
-  await until(
-    () => say('before'),
-    (words) => words.includes('before'),
-  );
+  await until('a message arrives', async () => (await say('before')).includes('before'));
   await control.inject({ id: 'slow', ...slowConsumer('n2') });
   await say('held');
   await checkCut(t, [], 'the brokers still hear each other');
   t.notOk(heard.includes('held'));
   await control.heal();
-  await until(
-    () => say('after'),
-    (words) => words.includes('after'),
-  );
+  await until('a message arrives', async () => (await say('after')).includes('after'));
   t.ok(heard.includes('held'), 'TCP held it');
 });
 

@@ -1,9 +1,7 @@
 /** Three real brokers and the fault server that shapes the links between them, as processes that end with the test. */
-import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import {
   brokerConfig,
@@ -19,19 +17,12 @@ import {
   type Reach,
 } from '../../src/tools/faults/index.js';
 import { findNatsBinary, freePort } from './nats-server.js';
+import { TestProcess } from './test-process.js';
+import { until } from './until.js';
 
 export const nodes = ['n1', 'n2', 'n3'];
 const probeMs = 400;
-const serverPath = fileURLToPath(new URL('../../src/tools/faults/main.js', import.meta.url));
-
-/** Polls until a condition holds. If it never does, the test file times out. */
-export async function until<T>(look: () => Promise<T>, isDone: (seen: T) => boolean): Promise<T> {
-  for (;;) {
-    const seen = await look();
-    if (isDone(seen)) return seen;
-    await sleep(20);
-  }
-}
+const serverPath = fileURLToPath(new URL('../../bin/fault-server.js', import.meta.url));
 
 export async function timed(work: () => Promise<unknown>): Promise<number> {
   const startedMs = performance.now();
@@ -55,29 +46,23 @@ const pairs = [
   [1, 2],
 ] as const;
 
-async function freePorts(count: number): Promise<readonly number[]> {
-  const found = new Set<number>();
-  while (found.size < count) found.add(await freePort());
-  return [...found];
-}
-
 type Route = { readonly port: number; readonly did_solicit: boolean };
 
 export class BrokerCluster<Config extends FaultServerConfig> {
   readonly control: FaultControl;
-  private readonly brokers: { readonly command: readonly string[]; child: ChildProcess }[] = [];
+  private readonly brokers: { readonly command: readonly string[]; child: TestProcess }[] = [];
 
   private constructor(
     private readonly directory: string,
     readonly config: Config,
-    private readonly server: ChildProcess,
+    private readonly server: TestProcess,
     private readonly monitorPorts: readonly number[],
   ) {
     this.control = connectFaultControl(config.controlSocket);
   }
 
   static async proxied(): Promise<BrokerCluster<ProxyServerConfig>> {
-    const ports = await freePorts(15);
+    const ports = await Promise.all(Array.from({ length: 15 }, () => freePort()));
     const port = (kind: number, at: number): number => ports[kind * 3 + at] as number;
     const directory = mkdtempSync(join(tmpdir(), 'ringraft-links-'));
     const config: ProxyServerConfig = {
@@ -130,14 +115,10 @@ export class BrokerCluster<Config extends FaultServerConfig> {
   ): Promise<BrokerCluster<C>> {
     const configPath = join(directory, 'faults.json');
     writeFileSync(configPath, JSON.stringify(config));
-    const server = spawn(process.execPath, ['--enable-source-maps', serverPath, configPath], {
-      stdio: ['ignore', 'ignore', 'inherit'],
-    });
+    const server = launch([process.execPath, serverPath, configPath]);
     const cluster = new BrokerCluster(directory, config, server, monitorPorts);
-    await until(
-      () => cluster.control.list().catch(() => undefined),
-      (list) => list !== undefined || server.exitCode !== null,
-    );
+    await until('the fault server responds', async () => !server.isRunning || cluster.control.list());
+    if (!server.isRunning) throw new Error(`the fault server did not start:\n${server.log.join('')}`);
     return cluster;
   }
 
@@ -164,7 +145,7 @@ export class BrokerCluster<Config extends FaultServerConfig> {
   async restartBroker(at: number): Promise<void> {
     const broker = this.brokers[at];
     if (broker === undefined) return;
-    await stop(broker.child, 'SIGKILL');
+    await broker.child.stop();
     broker.child = launch(broker.command);
   }
 
@@ -174,12 +155,7 @@ export class BrokerCluster<Config extends FaultServerConfig> {
 
   /** Waits until the cluster is fully connected, and returns how long that took. */
   untilWhole(): Promise<number> {
-    return timed(() =>
-      until(
-        () => this.probe(),
-        (reach) => unheard(reach).length === 0,
-      ),
-    );
+    return timed(() => until('all brokers reach each other', async () => unheard(await this.probe()).length === 0));
   }
 
   /** The ports that routes were dialled at, by all brokers. */
@@ -196,23 +172,13 @@ export class BrokerCluster<Config extends FaultServerConfig> {
 
   /** Stops the fault server and returns its exit code. */
   stopServer(): Promise<number | null> {
-    return stop(this.server, 'SIGTERM');
+    return this.server.signal('SIGTERM');
   }
 
   async stop(): Promise<void> {
-    await Promise.all(
-      [this.server, ...this.brokers.map((broker) => broker.child)].map((child) => stop(child, 'SIGKILL')),
-    );
+    await Promise.all([this.server, ...this.brokers.map((broker) => broker.child)].map((child) => child.stop()));
     rmSync(this.directory, { recursive: true, force: true });
   }
 }
 
-const launch = ([program = '', ...args]: readonly string[]): ChildProcess => spawn(program, args, { stdio: 'ignore' });
-
-async function stop(child: ChildProcess, signal: NodeJS.Signals): Promise<number | null> {
-  if (child.exitCode !== null || child.signalCode !== null) return child.exitCode;
-  const closed = new Promise<void>((resolve) => child.once('close', () => resolve()));
-  child.kill(signal);
-  await closed;
-  return child.exitCode;
-}
+const launch = ([program = '', ...args]: readonly string[]): TestProcess => new TestProcess(program, args, process.env);

@@ -181,15 +181,20 @@ export class TestCluster {
     return undefined;
   }
 
+  /** The node as it was last started. */
+  nodeOf(id: string): NodeProcess {
+    const node = this.processes.get(id);
+    if (node === undefined) throw new Error(`no such node: ${id}`);
+    return node;
+  }
+
   logOf(id: string): string {
     return this.processes.get(id)?.log.join('') ?? '';
   }
 
   /** Sends the signal, waits for the process to exit, and returns its exit code. */
   async signal(id: string, signal: NodeJS.Signals): Promise<number | null> {
-    const node = this.processes.get(id);
-    if (node === undefined) throw new Error(`no such node: ${id}`);
-    return node.signal(signal);
+    return this.nodeOf(id).signal(signal);
   }
 
   private async connect(name: string, timeoutMs: number): Promise<RingraftClient> {

@@ -11,7 +11,6 @@ import t from '#tap';
 import { shellWord } from '../../../src/base/text/index.js';
 import { connect } from '../../../src/client/sdk/index.js';
 import { readState, serversOf, systemProcesses } from '../../../src/tools/local-cluster/index.js';
-import { until } from '../../support/broker-cluster.js';
 import { kvctlPath, runProgram } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { inDirectory } from '../../support/temporary-directory.js';
@@ -44,10 +43,7 @@ function startAutoscaler(cwd: string) {
   return {
     said: () => said,
     async untilSaid(words: RegExp): Promise<void> {
-      await until(
-        async () => words.test(said) || child.exitCode !== null || performance.now() > endMs,
-        (isOver) => isOver,
-      );
+      while (!words.test(said) && child.exitCode === null && performance.now() < endMs) await sleep(20);
       if (!words.test(said)) throw new Error(`the autoscaler did not say ${words}:\n${said}`);
     },
     async stop(): Promise<unknown> {
@@ -87,10 +83,8 @@ t.test('nodes join when the load rises, and are drained and stopped when it fall
         return load;
       };
       endings.unshift(endLoad);
-      await until(
-        () => runProgram(kvctlPath, ['cluster', 'advice'], { cwd, env }),
-        ({ code }) => code === 0 || performance.now() > endMs,
-      );
+      const advice = () => runProgram(kvctlPath, ['cluster', 'advice'], { cwd, env });
+      while ((await advice()).code !== 0 && performance.now() < endMs) await sleep(20);
 
       const first = startAutoscaler(cwd);
       endings.unshift(first.stop);

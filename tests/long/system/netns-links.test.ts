@@ -17,8 +17,9 @@ import {
   tearDownNetns,
   throttle,
 } from '../../../src/tools/faults/index.js';
-import { BrokerCluster, nodes, planned, timed, unheard, until } from '../../support/broker-cluster.js';
+import { BrokerCluster, nodes, planned, timed, unheard } from '../../support/broker-cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
+import { until } from '../../support/until.js';
 
 t.setTimeout(hangGuardMs);
 
@@ -58,11 +59,7 @@ async function run(plan: NetnsPlan): Promise<void> {
     const plan = split([['n1'], ['n2', 'n3']]);
     await control.inject({ id: 'split', ...plan });
     t.same(unheard(await cluster.probe()), planned(plan));
-    const givenUp = () =>
-      until(
-        () => cluster.dialledPorts(),
-        ({ length }) => length === 1,
-      );
+    const givenUp = () => until('the cut routes are closed', async () => (await cluster.dialledPorts()).length === 1);
     t.comment(`the brokers gave the cut routes up after ${await timed(givenUp)} ms`);
     t.same(unheard(await cluster.probe()), planned(plan));
     await control.heal();

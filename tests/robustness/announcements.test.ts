@@ -8,11 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { NatsConnection } from 'nats';
 import t from '#tap';
 import { readState } from '../../src/tools/local-cluster/state.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { SecureCluster } from '../support/secure-cluster.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const cluster = await SecureCluster.start(['--app', 'shop:orders', '--app', 'web:carts.web.>'], ['--shards', '4']);
 const done = (...args: string[]): Promise<string> => cluster.output(...args);

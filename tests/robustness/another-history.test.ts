@@ -4,14 +4,12 @@
  */
 import { cpSync, rmSync } from 'node:fs';
 import t from '#tap';
-import { allNew, TestCluster } from '../support/cluster.js';
+import { allNew } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
-
-t.setTimeout(hangGuardMs);
+import { readyCluster } from '../support/ready-cluster.js';
 
 t.test('a client outlives the history of its cluster', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 1, shards: 2, timeoutMs: 60_000 });
-  t.teardown(() => cluster.stop());
+  const cluster = await readyCluster(t, { nodes: 1, shards: 2, inProcess: true });
   const data = cluster.dataDirectoryOf('n1');
   const image = `${data}.image`;
   const restart = async (meanwhile: () => void, buckets: readonly string[]): Promise<void> => {

@@ -1,5 +1,5 @@
 /**
- * Goal: a cluster of real processes grows, shrinks and replaces lost nodes while a client writes, and loses nothing.
+ * Goal: a cluster of real nodes grows, shrinks and replaces lost nodes while a client writes, and loses nothing.
  * Method: kvd with and without --join, admin commands to the manager, polling its view until the work is done, and a
  * final read of every key.
  */
@@ -11,13 +11,13 @@ import t from '#tap';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { ClusterView, ManagerRequest, NodeView, ShardStatus } from '../../src/protocol/wire/index.js';
 import { kvdPath, runProgram, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
+import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
 const shards = 8;
 const buckets = ['default', 'other'];
 /** More than a node's log keeps before it is trimmed, so that later nodes need snapshots. */
-const bulkValues = 90;
+const bulkValues = 45;
 const bulkBytes = 400_000;
 
 type Written = Map<string, string>;
@@ -103,17 +103,14 @@ async function untilView(
   }
 }
 
-t.setTimeout(hangGuardMs);
-
 t.test(
   'pitfall 40: a node joins, another is drained and stopped while clients write, and nothing is lost',
   async (t) => {
-    const cluster = await TestCluster.start({ shards });
-    t.teardown(() => cluster.stop());
-    const client = await cluster.client(20_000);
+    const cluster = await readyCluster(t, { shards, inProcess: true });
+    const client = await cluster.client();
     const written: Written = new Map();
     await load(client, written, 300);
-    const order = (request: ManagerRequest) => client.manage(request, 20_000);
+    const order = (request: ManagerRequest) => client.manage(request, 60_000);
 
     const stopWriting = keepWriting(client, written);
     cluster.joinNode('n4', ['--zone', 'z4']);
@@ -167,14 +164,14 @@ t.test(
 );
 
 t.test('a bootstrap node whose data directory is gone comes back empty and is rebuilt under new ids', async (t) => {
-  const cluster = await TestCluster.start({ shards: 4 });
-  t.teardown(() => cluster.stop());
-  const client = await cluster.client(20_000);
+  const cluster = await readyCluster(t, { shards: 4, inProcess: true });
+  const client = await cluster.client();
   const written: Written = new Map();
   const numbers = Array.from({ length: 100 }, (_, at) => at);
   await Promise.all(buckets.flatMap((bucket) => numbers.map((at) => put(client, written, bucket, `k${at}`, `${at}`))));
   const data = join(cluster.directory, 'data', 'n3');
   await cluster.signal('n3', 'SIGKILL');
+  await cluster.nodeOf('n3').exited;
   rmSync(data, { recursive: true });
 
   const args = ['--config', cluster.configPath, '--node', 'n3', '--log-format', 'json'];

@@ -4,9 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import { kvdPath, runProgram, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
-
-t.setTimeout(hangGuardMs);
+import { readyCluster } from '../support/ready-cluster.js';
 
 t.test('a configuration with mistakes is refused with every mistake named', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-'));
@@ -34,8 +32,7 @@ t.test('an unknown node, a missing flag and a missing file are usage errors', as
 });
 
 t.test('a data directory in use, or of another node, is refused', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 3, shards: 2 });
-  t.teardown(() => cluster.stop());
+  const cluster = await readyCluster(t, { nodes: 3, shards: 2, inProcess: ['n2', 'n3'] });
   const args = ['--config', cluster.configPath, '--log-format', 'json'];
   const second = await runProgram(kvdPath, [...args, '--node', 'n1']);
   t.equal(second.code, 3, 'another process holds it');

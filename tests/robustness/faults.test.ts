@@ -13,11 +13,8 @@ import t from '#tap';
 import { isRunning } from '../../src/tools/local-cluster/process-facts.js';
 import { type LocalNode, readState } from '../../src/tools/local-cluster/state.js';
 import { kvctlPath, type RunResult, runProgram } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as inProcess } from '../support/kvctl.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'ringraft faults '));

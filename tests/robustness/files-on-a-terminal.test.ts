@@ -7,10 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { kvctlPath } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { inDirectory } from '../support/temporary-directory.js';
-
-t.setTimeout(hangGuardMs);
 
 const skip = process.platform !== 'linux' && 'it takes `script` of util-linux';
 

@@ -9,11 +9,8 @@ import t, { type Test } from '#tap';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import { SmallDisk } from '../../src/tools/faults/index.js';
 import { allNew, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { withoutSmallDisk as skip } from '../support/small-disk.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const mebibyte = 1024 * 1024;
 const noise = randomBytes(mebibyte / 8);
@@ -49,7 +46,7 @@ class SmallCluster {
 
   static async start(t: Test, nodes: number, disk = {}): Promise<SmallCluster> {
     const settings = { wal: { segmentBytes: mebibyte }, disk };
-    const cluster = await TestCluster.create({ nodes, shards: 2, timeoutMs: 60_000, settings });
+    const cluster = await TestCluster.create({ nodes, shards: 2, settings });
     const disks = cluster.nodeIds.flatMap((id) => SmallDisk.mount(cluster.dataDirectoryOf(id), 256 * mebibyte) ?? []);
     const earlierLogs: string[] = [];
     t.teardown(async () => {
@@ -132,7 +129,8 @@ class SmallCluster {
 t.test('three full nodes free space for every kind of removal, also after a restart', { skip }, async (t) => {
   const small = await SmallCluster.start(t, 3);
   const { cluster, client } = small;
-  await cluster.output('bucket', 'create', 'leaderless', '--mode', 'leaderless');
+  // With siblings, a put that a slow machine makes the client resend could be stored twice.
+  await cluster.output('bucket', 'create', 'leaderless', '--mode', 'leaderless', '--merge', 'newest');
   const [halved, leaderless, expiring] = [keysOf('halved', 24), keysOf('leaderless', 6), keysOf('expiring', 6)];
   await small.put('default', [...halved, ...expiring, ...keysOf('prefix', 6)]);
   await small.put('leaderless', leaderless);

@@ -2,13 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { type BusMessage, connectNats } from '../../src/protocol/transport/index.js';
-import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
+import { readyCluster } from '../support/ready-cluster.js';
 
-t.setTimeout(hangGuardMs);
-
-const cluster = await TestCluster.start({ shards: 4, timeoutMs: 60_000 });
-t.teardown(() => cluster.stop());
+const cluster = await readyCluster(t, { shards: 4, inProcess: ['n2', 'n3'] });
 const client = await cluster.client();
 
 t.test('each value goes to one of many concurrent callers, also while leaders die', async (t) => {

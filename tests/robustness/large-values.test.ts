@@ -7,16 +7,13 @@ import { join } from 'node:path';
 import { connect as connectNats, type NatsConnection } from 'nats';
 import t from '#tap';
 import { bytes, connect } from '../../src/client/sdk/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
 import { digestOf, largeBuckets, largeValue } from '../support/large-values.js';
 import { untilMirror } from '../support/mirror-status.js';
-import { freePort, startNatsServer } from '../support/nats-server.js';
+import { freePort, leafListen, startNatsServer } from '../support/nats-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { refusalWithoutResend } from '../support/resent-writes.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const timeoutMs = 60_000;
 const value = largeValue();
@@ -41,11 +38,14 @@ async function refusalOfPull(nats: NatsConnection, bucket: string, key: string):
 }
 
 t.test('max_payload is lowered, and raised again', async (t) => {
-  const leafPort = await freePort();
-  const natsConfig = (limit: string): string => `max_payload: ${limit}\nleafnodes { listen: "127.0.0.1:${leafPort}" }`;
+  const natsConfig = (limit: string): string => `max_payload: ${limit}\nleafnodes { ${leafListen} }`;
   const cluster = await readyCluster(t, {
-    ...{ shards: 1, natsConfig: natsConfig('5MB') },
-    settings: { buckets: largeBuckets, jetstreamDefault: true, jetstreamLeafServers: [`nats://127.0.0.1:${leafPort}`] },
+    ...{ shards: 1, inProcess: true, natsConfig: natsConfig('5MB') },
+    settings: ({ leafAddress }) => ({
+      buckets: largeBuckets,
+      jetstreamDefault: true,
+      jetstreamLeafServers: [`nats://${leafAddress}`],
+    }),
   });
   const count = (id: string, words: string): number => cluster.logOf(id).split(words).length - 1;
   const served = (): number[] => cluster.nodeIds.map((id) => count(id, 'JetStream consumers are served'));
@@ -99,7 +99,7 @@ t.test('max_payload is lowered, and raised again', async (t) => {
   cluster.startNode('n3');
   await until('n3 has a snapshot', () => count('n3', '"msg":"installed a snapshot"') > 0);
   await until('n3 delivers', () => served().every((times) => times > 0));
-  for (const id of cluster.nodeIds) t.ok(cluster.pidOf(id), `${id} runs`);
+  for (const id of cluster.nodeIds) t.ok(cluster.nodeOf(id).isRunning, `${id} runs`);
 
   const reader = await restartNats('5MB');
   for (const name of names) {
@@ -114,7 +114,7 @@ t.test('max_payload is lowered, and raised again', async (t) => {
   t.equal(digestOf((await reader.get('restored', 'spare'))?.value), digestOf(value));
 
   const remotes = { source: { servers: [cluster.nats.url] } };
-  const small = await readyCluster(t, { nodes: 1, shards: 1, settings: { remotes } });
+  const small = await readyCluster(t, { nodes: 1, shards: 1, inProcess: true, settings: { remotes } });
   t.match(
     (await small.kvctl(['backup', 'restore', backups])).stderr,
     needs,
@@ -131,7 +131,12 @@ t.test('a node at a server with a lower max_payload replicates large values, but
   const low = await startNatsServer(routed('1MB', lowPort, highPort));
   t.teardown(() => low.stop());
   const natsConfig = routed('5MB', highPort, lowPort);
-  const cluster = await readyCluster(t, { shards: 1, natsConfig, timeoutMs, settings: { buckets: largeBuckets } });
+  const cluster = await readyCluster(t, {
+    shards: 1,
+    inProcess: true,
+    natsConfig,
+    settings: { buckets: largeBuckets },
+  });
   const client = await cluster.client();
   // Until then the bootstrap may still need every node.
   await until('the cluster is healthy', async () => (await cluster.kvctl(['cluster', 'status'])).code === 0);

@@ -19,11 +19,8 @@ import {
   systemPorts,
   untilReady,
 } from '../../src/tools/local-cluster/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const timeoutMs = 60_000;
 const connectTo = (state: LocalState, node?: NodeId) =>

@@ -16,13 +16,10 @@ import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
 import { mergeKinds } from '../../src/protocol/wire/index.js';
 import { kvctlPath, type RunResult, runProgram } from '../support/cluster.js';
 import { editChecks } from '../support/edit-checks.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as runKvctl } from '../support/kvctl.js';
 import { mergingChecks } from '../support/merging-checks.js';
 import { freePort } from '../support/nats-server.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const root = mkdtempSync(join(tmpdir(), 'ringraft doors '));
 const configOf = (user: string): string => join(root, 'keys', `${user}.config.json`);

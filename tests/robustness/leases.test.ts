@@ -5,13 +5,10 @@ import { systemClock } from '../../src/base/index.js';
 import { connect } from '../../src/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { putKey } from '../../src/tools/console/key-writes.js';
-import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
+import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-const cluster = await TestCluster.start({ nodes: 1, shards: 2, timeoutMs: 60_000 });
-t.teardown(() => cluster.stop());
+const cluster = await readyCluster(t, { nodes: 1, shards: 2, inProcess: true });
 const client = await cluster.client();
 const store = await connect({ servers: cluster.nats.url, cluster: 'test', timeout: '30s' });
 t.teardown(() => store.close());

@@ -39,8 +39,6 @@ async function goPast(t: Test, node: LimitedNode, row: LimitRow, { bucket: setti
   t.ok(peakBytes <= boundBytes, `at most ${Math.round(peakBytes / 2 ** 20)} MiB were resident`);
 }
 
-t.setTimeout(hangGuardMs);
-
 t.test('every row of the page has a case, and every case a row', async (t) => {
   t.same(rows.map(({ name }) => name).sort(), Object.keys(cases).sort());
   for (const [name, each] of Object.entries(cases))

@@ -4,11 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import { kvctlPath, runProgram } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl } from '../support/kvctl.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 t.test('up, status and down: a local cluster from a directory with a space', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft local '));

@@ -7,13 +7,11 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { runningProcesses } from '../../src/tools/cli/parts/process-table.js';
-import { kvctlPath, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
+import { kvctlPath } from '../support/cluster.js';
+import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-const cluster = await TestCluster.start({ shards: 1, timeoutMs: 60_000 });
-t.teardown(() => cluster.stop());
+const cluster = await readyCluster(t, { nodes: 1, shards: 1, inProcess: true });
 const client = await cluster.client();
 
 const hasScript = /util-linux/.test(spawnSync('script', ['--version'], { encoding: 'utf8' }).stdout ?? '');

@@ -11,18 +11,16 @@ import type { RingraftClient } from '../../src/client/direct/index.js';
 import { ClusterTarget, endMirror } from '../../src/client/mirror/index.js';
 import { rulesOfBucket } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { Link } from '../support/link.js';
 import { follows, untilMirror } from '../support/mirror-status.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
 const link = await Link.open();
 t.teardown(() => link.close());
-const site = (shards: number) => readyCluster(t, { nodes: 1, shards });
-const [paris, oslo, rome] = await Promise.all([site(2), site(3), site(2)]);
+const site = (shards: number, inProcess = ['n1']) => readyCluster(t, { nodes: 1, shards, inProcess });
+// Oslo's node is a process, because a test kills it.
+const [paris, oslo, rome] = await Promise.all([site(2), site(3, []), site(2)]);
 const [source, target, third] = await Promise.all([paris.client(), oslo.client(), rome.client()]);
 
 async function keysOf(client: RingraftClient, bucket: string): Promise<readonly string[]> {

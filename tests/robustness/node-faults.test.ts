@@ -13,10 +13,7 @@ import {
   writeNodeFaults,
 } from '../../src/protocol/node-faults/index.js';
 import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const hourMs = 3_600_000;
 const bucket = 'default';
@@ -33,11 +30,15 @@ class FaultyCluster {
   ) {}
 
   static async start(t: { teardown(end: () => Promise<void>): unknown }): Promise<FaultyCluster> {
-    const cluster = await TestCluster.create({ shards: 4, settings: { wal: { segmentBytes: 65_536 } } });
+    const cluster = await TestCluster.create({
+      shards: 4,
+      inProcess: ['n1', 'n2'],
+      settings: { wal: { segmentBytes: 65_536 } },
+    });
     t.teardown(() => cluster.stop());
     for (const id of cluster.nodeIds) cluster.startNode(id, ['--faults', FaultyCluster.fileOf(cluster, id)]);
     await cluster.untilLed();
-    return new FaultyCluster(cluster, await cluster.client(60_000));
+    return new FaultyCluster(cluster, await cluster.client());
   }
 
   static fileOf(cluster: TestCluster, id: string): string {
@@ -105,7 +106,7 @@ class FaultyCluster {
   }
 
   get running(): readonly string[] {
-    return this.cluster.nodeIds.filter((id) => this.cluster.pidOf(id) !== undefined);
+    return this.cluster.nodeIds.filter((id) => this.cluster.nodeOf(id).isRunning);
   }
 }
 

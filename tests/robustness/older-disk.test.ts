@@ -4,15 +4,12 @@
  */
 import { cpSync, rmSync } from 'node:fs';
 import t from '#tap';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { missingKeys } from '../support/missing-keys.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { areRebuilt, load, replicaIds, shards, untilStatus, type Written } from '../support/repair-fixture.js';
 
-t.setTimeout(hangGuardMs);
-
 t.test('a node from an older copy of its data directory is rebuilt, and says so', async (t) => {
-  const cluster = await readyCluster(t, { shards });
+  const cluster = await readyCluster(t, { shards, inProcess: ['n1', 'n2'] });
   const client = await cluster.client();
   const written: Written = new Map();
   const data = cluster.dataDirectoryOf('n3');

@@ -10,22 +10,18 @@ import { connect, headers } from '@nats-io/transport-node';
 import t from '#tap';
 import { fetchBucket } from '../../src/client/admin/index.js';
 import { updatesOnlyHeader, versionsHeader, type WatchedSequence } from '../../src/protocol/wire/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { Link } from '../support/link.js';
 import { follows, untilMirror } from '../support/mirror-status.js';
-import { freePort } from '../support/nats-server.js';
+import { leafListen } from '../support/nats-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
 type Event = { readonly op: string; readonly key: string; readonly revision: number; readonly marker?: string };
 
-async function startSite(shards: number, maxPayload: string) {
-  const leafPort = await freePort();
+async function startSite(shards: number, maxPayload: string, inProcess: readonly string[]) {
   const cluster = await readyCluster(t, {
-    ...{ nodes: 1, shards, natsConfig: `leafnodes { listen: "127.0.0.1:${leafPort}" }\nmax_payload: ${maxPayload}` },
-    settings: { jetstreamDomain: 'ringraft', jetstreamLeafServers: [`nats://127.0.0.1:${leafPort}`] },
+    ...{ nodes: 1, shards, inProcess, natsConfig: `leafnodes { ${leafListen} }\nmax_payload: ${maxPayload}` },
+    settings: ({ leafAddress }) => ({ jetstreamDomain: 'ringraft', jetstreamLeafServers: [`nats://${leafAddress}`] }),
   });
   const nats = await connect({ servers: cluster.nats.url });
   t.teardown(() => nats.close());
@@ -70,7 +66,8 @@ async function startSite(shards: number, maxPayload: string) {
 
 const link = await Link.open();
 t.teardown(() => link.close());
-const [paris, oslo] = await Promise.all([startSite(2, '2MB'), startSite(3, '1MB')]);
+// Oslo's node is a process, because a test kills it.
+const [paris, oslo] = await Promise.all([startSite(2, '2MB', ['n1']), startSite(3, '1MB', [])]);
 link.leadTo(paris.cluster.nats.url);
 
 const mirror = (name: string, ...more: string[]) =>

@@ -4,20 +4,12 @@
  */
 import { rmSync } from 'node:fs';
 import t from '#tap';
-import { newestFeatureLevel } from '../../src/base/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import type { MapShard } from '../../src/protocol/wire/index.js';
-import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
+import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
-const cluster = await TestCluster.start(
-  { nodes: 5, shards: 6, timeoutMs: 30_000 },
-  ({ map }) => map.level === newestFeatureLevel,
-);
-t.teardown(() => cluster.stop());
+const cluster = await readyCluster(t, { nodes: 5, shards: 6, inProcess: true, timeoutMs: 30_000 });
 const client = await cluster.client();
 const recover = (...args: string[]) => cluster.kvctl(['cluster', 'recover', '--timeout', '10s', ...args]);
 

@@ -8,12 +8,9 @@ import { connectRequests } from '../../src/client/api/index.js';
 import { connectClient, type KeyClient } from '../../src/client/direct/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { anyBucketChecks, anyKeyChecks, type Check, keyClientChecks } from '../support/key-client-checks.js';
 import { SecureCluster } from '../support/secure-cluster.js';
 import { versionChecks } from '../support/version-checks.js';
-
-t.setTimeout(hangGuardMs);
 
 const cluster = await SecureCluster.start(
   ['--app', 'shop:orders', '--app', 'web:carts.web.>'],

@@ -11,10 +11,7 @@ import { packageRoot } from '../../src/base/index.js';
 import { S3Connection } from '../../src/tools/backup-targets/s3-connection.js';
 import { s3PlaceIn } from '../../src/tools/backup-targets/s3-place.js';
 import { withoutAws } from '../support/aws-environment.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { errorDocument, S3Server, s3Env } from '../support/s3-server.js';
-
-t.setTimeout(hangGuardMs);
 
 const secret = s3Env.AWS_SECRET_ACCESS_KEY;
 const roleArn = 'arn:aws:iam::123456789012:role/backups';

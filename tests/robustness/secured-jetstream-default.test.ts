@@ -2,12 +2,9 @@
 import t from '#tap';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { connectNats, LeafLink } from '../../src/protocol/transport/index.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
 import { SecureCluster } from '../support/secure-cluster.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const apps = ['--app', 'shop:orders', '--app', 'web:carts.web.>'];
 const cluster = await SecureCluster.start([...apps, '--jetstream-default'], ['--shards', '2']);

@@ -15,15 +15,12 @@ import { endpoints } from '../../src/node/api/endpoints.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
 import type { RunResult } from '../support/kvctl.js';
 import { findNatsBinary, freePort } from '../support/nats-server.js';
 import { publishVerdict, subscribeVerdict } from '../support/permission-verdicts.js';
 import { SecureCluster } from '../support/secure-cluster.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const apps = ['--app', 'shop:orders', '--app', 'web:carts.web.>', '--app', 'leaver:orders'];
 const cluster = await SecureCluster.start([...apps, '--jetstream-domain', 'ringraft'], ['--shards', '4']);

@@ -11,16 +11,13 @@ import { Kvm } from '../../src/client/nats-kv/index.js';
 import { mapSubject } from '../../src/protocol/wire/index.js';
 import { paddingBuckets } from '../simulation/large-map.js';
 import { allLed, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
+import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const maxPayload = 65_536;
 
 t.test('a cluster works with a max_payload of 64 KiB', async (t) => {
-  const cluster = await TestCluster.start({ shards: 2, timeoutMs: 60_000, natsConfig: `max_payload: ${maxPayload}` });
-  t.teardown(() => cluster.stop());
+  const cluster = await readyCluster(t, { shards: 2, inProcess: true, natsConfig: `max_payload: ${maxPayload}` });
   const client = await cluster.client();
 
   // These writes enter the log together, where they exceed one message.
@@ -59,14 +56,13 @@ t.test('a cluster works with a max_payload of 64 KiB', async (t) => {
   rmSync(cluster.dataDirectoryOf('n3'), { recursive: true });
   cluster.startNode('n3');
   await until('n3 has two snapshots', () => cluster.logOf('n3').split('"msg":"installed a snapshot"').length > 2);
-  for (const id of cluster.nodeIds) t.ok(cluster.pidOf(id), `${id} runs`);
+  for (const id of cluster.nodeIds) t.ok(cluster.nodeOf(id).isRunning, `${id} runs`);
 });
 
 t.test(
   'a cluster map that is larger than a message is read in parts, and refused to clients that know none',
   async (t) => {
-    const cluster = await TestCluster.start({ nodes: 1, shards: 2, natsConfig: 'max_payload: 32768' });
-    t.teardown(() => cluster.stop());
+    const cluster = await readyCluster(t, { nodes: 1, shards: 2, inProcess: true, natsConfig: 'max_payload: 32768' });
     const client = await cluster.client(120_000);
     const refusal = { code: 'TOO_LARGE', happened: 'no', message: /513 shards need a max_payload of 32832/ };
     await t.rejects(client.manage({ op: 'settings', set: { minShards: 513 } }), refusal);
@@ -98,7 +94,13 @@ t.test(
 t.test('below level 15, a command that would make the cluster map larger than a message is refused', async (t) => {
   const level = levelFor('largeMaps') - 1;
   const cluster = await TestCluster.start(
-    { nodes: 1, shards: 2, natsConfig: 'max_payload: 32768', environment: { [maxLevelVariable]: String(level) } },
+    {
+      nodes: 1,
+      shards: 2,
+      inProcess: true,
+      natsConfig: 'max_payload: 32768',
+      environment: { [maxLevelVariable]: String(level) },
+    },
     (answer) => allLed(answer) && answer.map.level === level,
   );
   t.teardown(() => cluster.stop());

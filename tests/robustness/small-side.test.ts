@@ -16,11 +16,8 @@ import { connectNats } from '../../src/protocol/transport/index.js';
 import { findNatsServer } from '../../src/tools/local-cluster/nats-server.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { kvctlPath, runProgram } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as inProcess } from '../support/kvctl.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const timeoutMs = 60_000;
 const directory = mkdtempSync(join(tmpdir(), 'ringraft small side '));

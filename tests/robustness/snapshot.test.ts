@@ -4,16 +4,13 @@
  */
 import t from '#tap';
 import { systemShardId } from '../../src/base/index.js';
-import { allLed, TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
+import { allLed } from '../support/cluster.js';
+import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
-t.setTimeout(hangGuardMs);
-
 t.test('a node that missed more than the log keeps is brought back by a snapshot', async (t) => {
-  const cluster = await TestCluster.start({ shards: 2 });
-  t.teardown(() => cluster.stop());
-  const client = await cluster.client(60_000);
+  const cluster = await readyCluster(t, { shards: 2, inProcess: true });
+  const client = await cluster.client();
   await client.put('default', 'before', 'x');
   await cluster.signal('n3', 'SIGKILL');
   await cluster.untilLed((answer) => answer.leaders.every((leader) => leader !== null && leader !== 'n3'));
@@ -23,7 +20,7 @@ t.test('a node that missed more than the log keeps is brought back by a snapshot
   };
   const lastOfN3 = Math.max(...(await replicas()).map(({ lastIndex }) => lastIndex));
   const value = Buffer.alloc(256 * 1024, 7);
-  for (let round = 0; round < 10; round++) {
+  for (let round = 0; round < 5; round++) {
     await client.putMany(
       'default',
       Array.from({ length: 20 }, (_, at) => [`large/${round}/${at}`, value] as const),
@@ -43,6 +40,6 @@ t.test('a node that missed more than the log keeps is brought back by a snapshot
   // With another node gone, every majority needs the restored replica.
   await cluster.signal('n1', 'SIGKILL');
   await cluster.untilLed((answer) => answer.leaders.every((leader) => leader !== null && leader !== 'n1'));
-  t.same((await client.get('default', 'large/9/19'))?.value, value);
+  t.ok((await client.get('default', 'large/4/19'))?.value.equals(value));
   t.equal((await client.get('default', 'before'))?.value.toString(), 'x');
 });

@@ -6,12 +6,9 @@ import { join } from 'node:path';
 import t from '#tap';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
-
-t.setTimeout(hangGuardMs);
 
 t.test("a stream that captures the store's subjects is named", async (t) => {
-  const cluster = await TestCluster.create({ nodes: 1, shards: 1, timeoutMs: 60_000 });
+  const cluster = await TestCluster.create({ nodes: 1, shards: 1, inProcess: true });
   t.teardown(() => cluster.stop());
   await cluster.nats.stop();
   cluster.nats.reload(`jetstream { store_dir: "${join(cluster.directory, 'streams')}" }`);

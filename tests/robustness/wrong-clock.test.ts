@@ -2,50 +2,40 @@
  * Goal: `kvctl status` names a node whose wall clock is wrong, and that node's public API and mirror follower go by the cluster's time.
  * Method: three real nodes that mirror a bucket of another cluster. Each node's clock in turn is a day ahead, since any node may be the follower.
  */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import { connectRequests } from '../../src/client/api/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
-import { kvctlPath, runProgram } from '../support/cluster.js';
-import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as inProcess } from '../support/kvctl.js';
+import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const hourMs = 3_600_000;
 const root = mkdtempSync(join(tmpdir(), 'ringraft wrong clock '));
+const stateDirectory = join(root, '.ringraft');
 
-async function start(cluster: string, ids: readonly string[]) {
-  const cwd = join(root, cluster);
-  const stateDirectory = join(cwd, '.ringraft');
-  const nodes = ids.map((id) => ({ id, zone: id }));
-  mkdirSync(cwd);
-  writeFileSync(
-    join(cwd, 'cluster.config.json'),
-    JSON.stringify({ cluster, shards: 1, replication: ids.length, nodes }),
-  );
-  const started = await runProgram(kvctlPath, ['up', '--topology', 'clustered'], { cwd });
-  if (started.code !== 0) throw new Error(`kvctl up: ${started.stderr}`);
-  async function kvctl(...args: readonly string[]): Promise<string> {
-    const { code, stdout, stderr } = await inProcess(['--state-dir', stateDirectory, '--timeout', '60s', ...args]);
-    if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: ${stderr}`);
-    return stdout.toString();
-  }
-  t.teardown(async () => void (await kvctl('down')));
-  return { kvctl, urls: readState(stateDirectory)?.brokers.map(({ url }) => url) ?? [] };
+async function kvctl(...args: readonly string[]): Promise<string> {
+  const { code, stdout, stderr } = await inProcess(['--state-dir', stateDirectory, '--timeout', '60s', ...args]);
+  if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: ${stderr}`);
+  return stdout.toString();
 }
 
-t.teardown(() => rmSync(root, { recursive: true, force: true }));
+t.teardown(async () => {
+  await kvctl('down');
+  rmSync(root, { recursive: true, force: true });
+});
 
 const ids = ['n1', 'n2', 'n3'];
-const source = await start('source', ['n1']);
-const { kvctl, urls } = await start('second', ids);
-await source.kvctl('bucket', 'create', 'sessions');
-await kvctl('mirror', 'create', 'sessions', '--from', source.urls[0] ?? '');
+const configPath = join(root, 'cluster.config.json');
+writeFileSync(configPath, JSON.stringify({ cluster: 'second', shards: 1, nodes: ids.map((id) => ({ id, zone: id })) }));
+await kvctl('--config', configPath, 'up', '--topology', 'clustered');
+const urls = readState(stateDirectory)?.brokers.map(({ url }) => url) ?? [];
+const source = await readyCluster(t, { nodes: 1, shards: 1, inProcess: true });
+await source.output('bucket', 'create', 'sessions');
+await kvctl('mirror', 'create', 'sessions', '--from', source.nats.url);
 await kvctl('put', 'own', 'v', '--ttl', '1h');
 
 for (const [at, id] of ids.entries()) {
@@ -71,8 +61,8 @@ for (const [at, id] of ids.entries()) {
       'every node reports the TTL that is left',
     );
 
-    await source.kvctl('put', '-b', 'sessions', id, 'v', '--ttl', '1h');
-    await source.kvctl('put', '-b', 'sessions', `after-${id}`, 'v');
+    await source.output('put', '-b', 'sessions', id, 'v', '--ttl', '1h');
+    await source.output('put', '-b', 'sessions', `after-${id}`, 'v');
     await until('the mirror has followed', async () => (await client.get('sessions', `after-${id}`)) !== undefined);
     t.ok(await client.get('sessions', id), 'the mirror has the key with a TTL');
 

@@ -200,5 +200,6 @@ export function clientDoors(client: RingraftClient, random: Random): Record<'dir
 }
 
 function ignoredWithWarning(op: Op): readonly Option[] {
-  return op.startsWith('txn.') && op !== 'txn.when' ? ['revision', 'ttlMs'] : [];
+  if (op === 'txn.get') return ['revision', 'ttlMs'];
+  return op.startsWith('txn.') && op !== 'txn.when' ? ['ttlMs'] : [];
 }

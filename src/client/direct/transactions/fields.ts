@@ -159,6 +159,13 @@ function checkOperation(part: Part): void {
   if (known === undefined) {
     throw badRequest(`a transaction has ${[...knownOperations.keys()].join(', ')}, not ${described(op)}`);
   }
+  // Unless it came with the result of an earlier call, a `revision` is meant as a condition, and must not be ignored.
+  const isFromResult = (): boolean => Object.keys(resultFields).some((field) => field in part);
+  if (op !== 'get' && part.revision !== undefined && ifRevision === undefined && !isFromResult()) {
+    throw new RingraftError('BAD_REQUEST', 'revision is not a condition: use ifRevision', {
+      fields: { field: 'revision' },
+    });
+  }
   checkedOptions(part, known);
   if (op === 'put' || op === 'append') checkGiven(part, 'value');
   checkOneCondition({ ifAbsent, ifRevision, ifValue });

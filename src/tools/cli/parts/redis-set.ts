@@ -41,11 +41,12 @@ const firstOptionIn = (words: readonly string[]): number =>
     return at % 2 === 0 && isOption(word) && !isKeyWithValue;
   });
 
-/** Whether the words have the form of Redis' options, even if an argument is invalid, as in `ex 1h`. */
+/** Whether the words have the form of Redis' options, even if an argument is invalid, as in `ex 1h`, or an unset variable. */
 function isOptionList(words: readonly string[]): boolean {
   for (let at = 0; at < words.length; at++) {
     const name = words[at]?.toUpperCase() ?? '';
-    if (!isOption(name) || (expiries.has(name) && !/^-?\d/.test(words[++at] ?? ''))) return false;
+    if (!isOption(name)) return false;
+    if (expiries.has(name) && !isOption(words[at + 1]) && !/^(-?\d|$)/.test(words[++at] ?? '')) return false;
     if (name.startsWith('IF')) at++;
   }
   return true;

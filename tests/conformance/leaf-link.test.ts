@@ -136,6 +136,7 @@ const ports: readonly (readonly [string, Setup, boolean])[] = [
   ['no authorization', {}, isOld],
   ['a token for clients', token, isOld],
   ['TLS alone', { leafnodes: tlsWith(), tls: mutual }, isOld],
+  ['no TLS, which the nodes require', { tls: mutual }, isOld],
   ['min_version', { leafnodes: 'min_version: "2.9.0"' }, isOld],
   ["the nodes' account as its default", { logins: accounts, leafnodes: 'authorization { account: STORE }' }, isOld],
   ['the nodes in a named account', { logins: accounts }, false],

@@ -61,7 +61,7 @@ export class LeafPortWatch {
     const { signal } = this.stopping;
     const { shown } = server;
     while (!signal.aborted) {
-      const state = await this.probe(server).catch((error: unknown): PortState => {
+      const state = await this.probe(server, this.settings.nats.tls).catch((error: unknown): PortState => {
         // The CA file is unreadable, or the bus is disconnected. Both are reported elsewhere.
         if (isRingraftError(error)) return 'unknown';
         throw error;
@@ -77,8 +77,7 @@ export class LeafPortWatch {
     }
   }
 
-  private async probe(server: PooledServer): Promise<PortState> {
-    const { tls } = this.settings.nats;
+  private async probe(server: PooledServer, tls: NatsLogin['tls']): Promise<PortState> {
     const inbox = this.parts.bus.newInbox();
     const options = {
       // A server may replace a leaf connection with a newer one of the same name.
@@ -88,7 +87,13 @@ export class LeafPortWatch {
     };
     const { signal } = this.stopping;
     const attempt = await dialNats(server, options, { lane: 'client', timeoutMs, signal, isLeaf: true });
-    if (!isConnection(attempt)) return attempt.isRejection ? 'closed' : 'unknown';
+    if (!isConnection(attempt)) {
+      if (!attempt.isRejection) return 'unknown';
+      // The port may lack the TLS that this node requires, and a stranger does not.
+      const hasRequiredTls = attempt.code !== 'DENIED' && (tls !== undefined || server.wantsTls);
+      const isOpen = hasRequiredTls && (await this.probe({ ...server, wantsTls: false }, undefined)) === 'open';
+      return isOpen ? 'open' : 'closed';
+    }
     try {
       return (await this.reaches(attempt, inbox)) ? 'open' : 'closed';
     } finally {

@@ -146,6 +146,7 @@ function versionsOf(paths) {
 }
 
 const buildScripts = [
+  'bootstrap',
   'build-proto',
   'bundle',
   'bundled-licences',
@@ -184,7 +185,7 @@ function product() {
 /** Each file of `tests` is compiled by itself, and only if it has changed. */
 function tests() {
   const stamp = join(root, 'dist', 'tests', '.stamp');
-  const toolchain = hashOf(versionsOf(['tsconfig.json', 'package-lock.json']));
+  const toolchain = hashOf(versionsOf(['scripts/bootstrap.mjs', 'tsconfig.json', 'package-lock.json']));
   const files = versionsOf(filesIn('tests', /(?<!\.d)\.ts$/));
   const current = JSON.stringify({ toolchain, files });
   if (readStamp(stamp) === current) return undefined;
@@ -259,9 +260,9 @@ export async function prepare() {
     say('Not built, because the development dependencies are missing. `npm run build` installs them and builds.');
     return;
   }
-  // npm has just installed them.
-  writeFileSync(dependenciesStamp, dependenciesHash());
   await runSteps([product, tests]);
+  // npm has just installed them, and the build has shown that they are complete.
+  writeFileSync(dependenciesStamp, dependenciesHash());
 }
 
 /** Everything this checkout needs to run; with `natsServer`, the server too. */

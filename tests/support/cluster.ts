@@ -162,6 +162,7 @@ export class TestCluster {
 
   private startProcess(id: string, args: readonly string[], output: number | 'pipe' = 'pipe'): NodeProcess {
     const env = { ...smallNodeSettings, ...process.env, ...this.options.environment };
+    this.checkNoCrash();
     const { inProcess = [] } = this.options;
     const kvd = this.kvd ?? env.RINGRAFT_KVD;
     const node =
@@ -194,6 +195,7 @@ export class TestCluster {
 
   /** Sends the signal, waits for the process to exit, and returns its exit code. */
   async signal(id: string, signal: NodeJS.Signals): Promise<number | null> {
+    this.checkNoCrash();
     return this.nodeOf(id).signal(signal);
   }
 
@@ -211,6 +213,11 @@ export class TestCluster {
   private crashReport(): Error | undefined {
     const [id] = [...this.processes].find(([, node]) => node.hasCrashed) ?? [];
     return id === undefined ? undefined : new Error(`${id} exited unexpectedly:\n${this.logOf(id).slice(-3000)}`);
+  }
+
+  private checkNoCrash(): void {
+    const crash = this.crashReport();
+    if (crash !== undefined) throw crash;
   }
 
   /** Fails at once if a node has crashed, and with the nodes' logs if the wait never ends. */
@@ -276,11 +283,10 @@ export class TestCluster {
   /** Throws, after it has cleaned up, if a node has exited without the test's knowledge. */
   async stop(keepDirectory = false): Promise<void> {
     for (const client of this.clients) await client.close();
-    const crash = this.crashReport();
     await Promise.all([...this.processes.values()].map((node) => node.stop()));
     await this.nats.stop();
     if (!keepDirectory) rmSync(this.directory, { recursive: true, force: true });
-    if (crash !== undefined) throw crash;
+    this.checkNoCrash();
   }
 }
 

@@ -27,6 +27,7 @@ export class InProcessNode {
   private directory: string | undefined;
   private restoreImage: (() => void) | undefined;
   private isKilled = false;
+  private hasFailed = false;
   private exitCode: number | undefined;
   private isExitExpected = false;
 
@@ -36,6 +37,7 @@ export class InProcessNode {
       .then(() => this.run(args, env))
       .catch((error: Error) => {
         this.log.push(`${error.stack}\n`);
+        this.hasFailed = true;
         return exitCodeOf(error);
       })
       .then((code) => {
@@ -61,10 +63,19 @@ export class InProcessNode {
       this.connections.push(connection);
       if (this.isKilled) void connection.close();
     };
+    // kvd would exit here, and send nothing more.
+    const onFatal = (): void => {
+      this.hasFailed = true;
+      void this.disconnect();
+    };
     this.directory = member.directory;
     if (!this.isKilled)
-      await runNode({ flags, config, member, memory, logger, onConnection, stopping: this.stopping.signal });
+      await runNode({ flags, config, member, memory, logger, onConnection, onFatal, stopping: this.stopping.signal });
     return exitCodes.stopped;
+  }
+
+  private disconnect(): Promise<unknown> {
+    return Promise.all(this.connections.map((connection) => connection.close()));
   }
 
   get child(): ChildProcess {
@@ -82,7 +93,7 @@ export class InProcessNode {
   }
 
   get hasCrashed(): boolean {
-    return !this.isRunning && !this.isExitExpected && this.exitCode !== exitCodes.stopped;
+    return this.hasFailed && !this.isExitExpected;
   }
 
   /** After SIGKILL the data directory is not yet that of the crash. A test that opens it awaits `exited` first. */
@@ -93,7 +104,7 @@ export class InProcessNode {
     if (signal === 'SIGKILL' && this.isRunning) {
       this.isKilled = true;
       if (this.directory !== undefined) this.restoreImage = takeCrashImage(this.directory);
-      await Promise.all(this.connections.map((connection) => connection.close()));
+      await this.disconnect();
     }
     this.stopping.abort();
     return this.isKilled ? null : exited;

@@ -8,6 +8,7 @@ import type { Readable } from 'node:stream';
 import { packageRoot } from '../../src/base/index.js';
 import { withoutAws } from '../support/aws-environment.js';
 import { testSeed } from '../support/seed.js';
+import { nodeFlags } from './node-flags.js';
 import { AvaOutput, type FileEnd, type FileOutcome, fileEndIn, type Outcome, tapOutcome } from './outcome.js';
 
 /** A job with several files reports each to `onFile` as soon as it ends. */
@@ -56,14 +57,6 @@ const usesTap = (path: string): boolean => /^import .* from ['"]#tap['"]/m.test(
 /** A long test gains nothing from sharing a process, and would hold up the files behind it. */
 const isLong = (path: string): boolean => path.startsWith('dist/tests/long/');
 
-/** Tests make much short-lived garbage, and a larger young generation collects it less often. */
-const workerArguments = [
-  '--enable-source-maps',
-  '--min-semi-space-size=32',
-  '--max-semi-space-size=32',
-  'dist/tests/runner/tap-worker.js',
-];
-
 /** The workers that wait for their next file. */
 const idleWorkers: TestProcess[] = [];
 
@@ -72,7 +65,7 @@ const tapJob =
   (path: string): Job =>
   async () => {
     const startedMs = performance.now();
-    const worker = idleWorkers.pop() ?? start(workerArguments, {}, 'ipc');
+    const worker = idleWorkers.pop() ?? start([...nodeFlags, 'dist/tests/runner/tap-worker.js'], {}, 'ipc');
     let output = '';
     const end = await new Promise<FileEnd>((done, fail) => {
       worker.onLine = (line) => {

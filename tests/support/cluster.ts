@@ -13,6 +13,7 @@ import { initHash } from '../../src/protocol/ring/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';
 import { smallNodeSettings } from '../../src/tools/local-cluster/processes.js';
+import { compilerFlags } from '../runner/node-flags.js';
 import { InProcessNode } from './in-process-node.js';
 import { type KvctlOptions, kvctl, type RunResult } from './kvctl.js';
 import { type NatsServer, startNatsServer } from './nats-server.js';
@@ -53,6 +54,9 @@ export function runProgram(
 export type NodeProcess = TestProcess | InProcessNode;
 
 type Settings = Readonly<Record<string, unknown>>;
+
+/** The nodes of a test are short-lived too. A measurement is started without these flags. */
+const inheritedFlags = compilerFlags.filter((flag) => process.execArgv.includes(flag));
 
 /** Long enough for a busy machine. It only ends a call that hangs. */
 const defaultTimeoutMs = 60_000;
@@ -168,7 +172,12 @@ export class TestCluster {
     const node =
       kvd === undefined && (inProcess === true || inProcess.includes(id))
         ? new InProcessNode(args, env, this.processes.get(id)?.exited)
-        : new TestProcess(process.execPath, [kvd ?? kvdPath, ...args, '--log-format', 'json'], env, output);
+        : new TestProcess(
+            process.execPath,
+            [...inheritedFlags, kvd ?? kvdPath, ...args, '--log-format', 'json'],
+            env,
+            output,
+          );
     this.processes.set(id, node);
     return node;
   }

@@ -12,10 +12,7 @@ import { shellWord } from '../../../src/base/text/index.js';
 import { connect } from '../../../src/client/sdk/index.js';
 import { readState, serversOf, systemProcesses } from '../../../src/tools/local-cluster/index.js';
 import { kvctlPath, runProgram } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { inDirectory } from '../../support/temporary-directory.js';
-
-t.setTimeout(hangGuardMs);
 
 const keys = Array.from({ length: 1500 }, (_, at) => `key-${at}`);
 const roundMs = 1000;

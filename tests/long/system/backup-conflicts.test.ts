@@ -16,11 +16,9 @@ import {
   verifyLayer,
 } from '../../../src/tools/backup/index.js';
 import { openStorage, type Storage } from '../../../src/tools/backup-targets/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { listBackups } from '../../support/list-backups.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 
-t.setTimeout(hangGuardMs);
 const cluster = await readyCluster(t, { shards: 5 });
 const directory = join(cluster.directory, 'backups');
 const writer = await cluster.client();

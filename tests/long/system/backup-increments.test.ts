@@ -11,12 +11,10 @@ import type { CheckpointFacts } from '../../../src/protocol/wire/index.js';
 import { createBackup, findBackup, type Manifest, pruneBackups } from '../../../src/tools/backup/index.js';
 import { openStorage } from '../../../src/tools/backup-targets/index.js';
 import type { TestCluster } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { listBackups } from '../../support/list-backups.js';
 import { openAccounts, whileMoneyMoves } from '../../support/moving-money.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 
-t.setTimeout(hangGuardMs);
 const cluster = await readyCluster(t, { shards: 5 });
 const other = await readyCluster(t, { nodes: 1, shards: 3 });
 const client = await cluster.client();

@@ -8,10 +8,8 @@ import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import t from '#tap';
 import { ringHash } from '../../../src/protocol/ring/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 
-t.setTimeout(hangGuardMs);
 const cluster = await readyCluster(t, { shards: 5 });
 
 t.test('a bucket with the greatest id is copied like any other', async (t) => {

@@ -13,13 +13,11 @@ import { Archive, type ArchivedPoint, pointsIn } from '../../../src/tools/backup
 import { fileOf, type Manifest } from '../../../src/tools/backup/manifest.js';
 import { openStorage } from '../../../src/tools/backup-targets/index.js';
 import { kvctlPath, type TestCluster } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { listBackups } from '../../support/list-backups.js';
 import { openAccounts, whileMoneyMoves } from '../../support/moving-money.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
 
-t.setTimeout(hangGuardMs);
 const cluster = await readyCluster(t, { shards: 5 });
 const other = await readyCluster(t, { nodes: 1, shards: 3 });
 const client = await cluster.client();

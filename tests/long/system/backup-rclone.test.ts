@@ -5,13 +5,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import { openStorage } from '../../../src/tools/backup-targets/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { freePort } from '../../support/nats-server.js';
 import { checkS3Backups } from '../../support/s3-backup-checks.js';
 import { s3Env } from '../../support/s3-server.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const rclone = process.env.RCLONE ?? 'rclone';
 

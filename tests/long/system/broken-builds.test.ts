@@ -2,9 +2,6 @@
 import t from '#tap';
 import { breakableKvdPath, brokenEnvironment, brokenNames } from '../../chaos/broken-builds.js';
 import { kvdPath, runProgram, TestCluster } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
-
-t.setTimeout(hangGuardMs);
 
 t.test('a kvd with an unknown bug name refuses to start', async (t) => {
   const env = brokenEnvironment('read-with-quorum');

@@ -19,11 +19,8 @@ import {
   summaryOf,
 } from '../../../src/harness/chaos/index.js';
 import { TestCluster } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { testSeed as seed } from '../../support/seed.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 /** This cluster serves no JetStream clients. `npm run chaos` has one that does. */
 const workloadNames = allWorkloadNames.filter((name) => name !== 'jetstream');

@@ -6,10 +6,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import type { Comparison } from '../../../src/harness/benchmarks/index.js';
 import { runProgram } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { releasedBuild, releases } from '../../upgrade/releases.js';
-
-t.setTimeout(hangGuardMs);
 
 const programPath = join(import.meta.dirname, '..', '..', '..', 'src', 'harness', 'benchmarks', 'main.js');
 /** A workload fails if no operation is answered within its measurement, so that is long enough for a very busy machine. */

@@ -8,7 +8,6 @@ import { join } from 'node:path';
 import t from '#tap';
 import type { Comparison } from '../../../src/harness/benchmarks/index.js';
 import { runProgram } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 
 const programPath = join(import.meta.dirname, '..', '..', '..', 'src', 'harness', 'benchmarks', 'main.js');
 const options = [
@@ -34,7 +33,6 @@ const processesWith = (word: string): readonly string[] =>
     });
 
 /** Three systems hold elections one after another, on a machine that may be busy. */
-t.setTimeout(hangGuardMs);
 
 t.test('every installed system responds, and nothing is left behind', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-compare-test-'));

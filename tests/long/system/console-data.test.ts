@@ -290,7 +290,6 @@ async function test(): Promise<void> {
   t.same(complaints, []);
 }
 
-t.setTimeout(hangGuardMs);
 if (executablePath === undefined)
   t.pass('no Chromium here', { skip: 'it takes a chromium on the PATH, or at CHROME_BIN' });
 else await test();

@@ -69,7 +69,6 @@ async function test(t: Test): Promise<void> {
   await t.resolves(untilMarked('Unreachable'), 'a console that has ended gives no verdict');
 }
 
-t.setTimeout(hangGuardMs);
 if (executablePath === undefined)
   t.pass('no Chromium here', { skip: 'it takes a chromium on the PATH, or at CHROME_BIN' });
 else await t.test('the verdict follows the nodes', { timeout: hangGuardMs }, test);

@@ -210,7 +210,6 @@ async function test(): Promise<void> {
   t.same(complaints, []);
 }
 
-t.setTimeout(hangGuardMs);
 t.teardown(() => rmSync(directory, { recursive: true, force: true }));
 if (executablePath === undefined)
   t.pass('no Chromium here', { skip: 'it takes a chromium on the PATH, or at CHROME_BIN' });

@@ -4,10 +4,7 @@
  */
 import t from '#tap';
 import { openCluster, runDoors } from '../../support/doors/run.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { testSeed } from '../../support/seed.js';
-
-t.setTimeout(hangGuardMs);
 
 const opened = await openCluster(testSeed);
 t.teardown(() => opened.close());

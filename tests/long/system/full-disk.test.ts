@@ -13,11 +13,8 @@ import { isRingraftError } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
 import { SmallDisk } from '../../../src/tools/faults/index.js';
 import { allNew, TestCluster } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { withoutSmallDisk as skip } from '../../support/small-disk.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const mebibyte = 1024 * 1024;
 const bucket = 'default';

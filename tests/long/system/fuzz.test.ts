@@ -9,7 +9,6 @@ import { endpoints } from '../../../src/node/api/endpoints.js';
 import { messages } from '../../../src/protocol/proto/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { requestHeaders } from '../../../src/protocol/wire/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { residentBytes } from '../../support/node-memory.js';
 import { RawNats } from '../../support/raw-nats.js';
 import { readyCluster } from '../../support/ready-cluster.js';
@@ -169,8 +168,6 @@ function complaint({ payload, headers }: Answer): string | undefined {
   if (error.happened !== 'no' && error.happened !== 'unknown') return `happened ${error.happened}`;
   return /^[45]\d\d$/.test(status) ? undefined : `status ${status}`;
 }
-
-t.setTimeout(hangGuardMs);
 
 t.test(`no published message stops a node, seed ${seed}`, async (t) => {
   t.comment(`TEST_SEED=${seed}`);

@@ -4,11 +4,8 @@
  */
 import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { checkContents, checkLibrary, checkPrograms, install, runCommand } from '../../support/installed.js';
 import { inDirectory } from '../../support/temporary-directory.js';
-
-t.setTimeout(hangGuardMs);
 
 t.test('the store installed from a git address bootstraps a cluster', (t) =>
   inDirectory('install-git', async (directory) => {

@@ -4,12 +4,9 @@
  * the calls of a shorter one, so `TEST_SEED` repeats a failure of either test here.
  */
 import t from '#tap';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { compareWithJetStream } from '../../support/jetstream-comparison/compare.js';
 import { startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { testSeed } from '../../support/seed.js';
-
-t.setTimeout(hangGuardMs);
 
 const [real, ringraft] = await Promise.all([startJetStream(t), startRingraft(t)]);
 

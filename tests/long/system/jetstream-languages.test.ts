@@ -11,7 +11,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t from '#tap';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { freePort } from '../../support/nats-server.js';
 import { readyCluster } from '../../support/ready-cluster.js';
@@ -26,8 +25,6 @@ type Language = {
   readonly unchanged: string;
   readonly withDomain?: { readonly source: string; readonly prints: string };
 };
-
-t.setTimeout(hangGuardMs);
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft languages '));
 t.teardown(() => rmSync(directory, { recursive: true, force: true }));

@@ -7,13 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { brokenImage, isReady, Kubelet, type Pod, podsPath } from '../../support/kubelet.js';
 import { ControlPlane, missingPrograms, run, stopProcess } from '../../support/kubernetes.js';
 import { freePort, startNatsServer } from '../../support/nats-server.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const deployed = join(packageRoot(), 'scripts', 'deploy', 'kubernetes');
 const manifests = readFileSync(join(deployed, 'kvd.yaml'), 'utf8');

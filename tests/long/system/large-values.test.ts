@@ -4,12 +4,9 @@
  */
 import { join } from 'node:path';
 import t from '#tap';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
 import { mebibyte, settings, valueFileFixture } from '../../support/value-file-fixture.js';
-
-t.setTimeout(hangGuardMs);
 
 const cluster = await readyCluster(t, { shards: 4, settings });
 const { client, writeAll, wrongKeys, bytesOf, isWhole } = await valueFileFixture(cluster, 400);

@@ -6,14 +6,11 @@
 import t from '#tap';
 import { ringHash } from '../../../src/protocol/ring/index.js';
 import { TestCluster } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { operationTimeoutMs } from '../../upgrade/doors.js';
 import { untilLevel } from '../../upgrade/feature-level.js';
 import { connectPrograms, createBucket, listOf, type Programs } from '../../upgrade/features/feature.js';
 import { presentBuild, releasedBuild, releases } from '../../upgrade/releases.js';
 import { until, untilWell } from '../../upgrade/replacement.js';
-
-t.setTimeout(hangGuardMs);
 
 const keys = Array.from({ length: 60 }, (_, at) => `key-${10 + at}`);
 const isUpper = (key: string): boolean => ringHash(Buffer.from(key)) >= 2 ** 31;

@@ -1,11 +1,8 @@
 /** Goal: a mirror whose source is gone reports that, and is promoted only by force. Method: two real clusters, one of which is stopped. */
 import { join } from 'node:path';
 import t from '#tap';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { follows, untilMirror } from '../../support/mirror-status.js';
 import { readyCluster } from '../../support/ready-cluster.js';
-
-t.setTimeout(hangGuardMs);
 
 t.test('a mirror whose source is gone reports what it has', async (t) => {
   const paris = await readyCluster(t, { nodes: 1 });

@@ -5,12 +5,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { follows, untilMirror } from '../../support/mirror-status.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const buckets = ['plain', 'ordered'];
 

@@ -18,10 +18,7 @@ import {
   throttle,
 } from '../../../src/tools/faults/index.js';
 import { BrokerCluster, nodes, planned, timed, unheard } from '../../support/broker-cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 /** Creates the namespaces, or returns the reason why this machine cannot. */
 async function make(): Promise<NetnsPlan | string> {

@@ -6,12 +6,9 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { install, npm, readJson, runCommand } from '../../support/installed.js';
 import { inDirectory } from '../../support/temporary-directory.js';
 import { releasedBuild, releases } from '../../upgrade/releases.js';
-
-t.setTimeout(hangGuardMs);
 
 const lines = [20, 22, 24, 26] as const;
 type Line = (typeof lines)[number];

@@ -6,11 +6,8 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { npm, readJson, runCommand } from '../../support/installed.js';
 import { inDirectory } from '../../support/temporary-directory.js';
-
-t.setTimeout(hangGuardMs);
 
 /** `node` is how a project of that manager runs a program. */
 const managers = [

@@ -1,12 +1,9 @@
 /** Goal: one kvd runs several nodes, their number changes between starts, and no key is lost. */
 import t from '#tap';
 import { kvdPath, runProgram } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { hangTimeoutMs, keys, untilSpread, valuesIn } from '../../support/process-fixture.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 t.test('one node grows to three, and shrinks to one again', async (t) => {
   const cluster = await readyCluster(t, { nodes: 1, shards: 6 });

@@ -11,7 +11,6 @@ import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { SmallDisk } from '../../../src/tools/faults/index.js';
 import { kvctlPath, type RunResult, runProgram } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { type KvctlOptions, kvctl as runKvctl } from '../../support/kvctl.js';
 import { startKvctlServer } from '../../support/kvctl-server.js';
 import { Link } from '../../support/link.js';
@@ -19,8 +18,6 @@ import { findProgram, Prometheus } from '../../support/prometheus.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { changeSilently } from '../../support/silent-change.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const diskBytes = 1024 * 1024 * 1024;
 /** Less than the reserve, and enough for the log. */

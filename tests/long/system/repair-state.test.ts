@@ -10,7 +10,6 @@ import { initHash, ringHash } from '../../../src/protocol/ring/index.js';
 import type { NodeStatus, ReplicaDifference } from '../../../src/protocol/wire/index.js';
 import { leaderlessPart } from '../../../src/storage/state-machine/index.js';
 import { engineIn } from '../../support/engine-calls.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { missingKeys } from '../../support/missing-keys.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import {
@@ -35,7 +34,6 @@ async function firstTable(state: string): Promise<string> {
   return tablesIn(state)[0] as string;
 }
 
-t.setTimeout(hangGuardMs);
 t.before(initHash);
 
 t.test(

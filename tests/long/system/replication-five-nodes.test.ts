@@ -8,11 +8,8 @@ import { fetchMap } from '../../../src/client/admin/index.js';
 import type { Consistency } from '../../../src/client/direct/index.js';
 import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { allShards, type ClusterMap, isMoving } from '../../../src/protocol/wire/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const workerPauseMs = 10;
 

@@ -10,12 +10,9 @@ import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t, { type Test } from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { install, npm, readJson, runCommand } from '../../support/installed.js';
 import { freePort } from '../../support/nats-server.js';
 import { inDirectory } from '../../support/temporary-directory.js';
-
-t.setTimeout(hangGuardMs);
 
 const example = join(packageRoot(), 'docs', 'examples', 'shop');
 const { version } = readJson<{ version: string }>(join(packageRoot(), 'package.json'));

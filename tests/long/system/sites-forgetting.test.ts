@@ -7,13 +7,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from '#tap';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
 import type { TestCluster } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { hastyBuild } from '../../support/hasty-build.js';
 import { Link } from '../../support/link.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
 const nodes = 3;

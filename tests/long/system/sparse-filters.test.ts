@@ -9,8 +9,6 @@ import { defaultPageLimits } from '../../../src/storage/state-machine/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { SecureCluster } from '../../support/secure-cluster.js';
 
-t.setTimeout(hangGuardMs);
-
 const cluster = await SecureCluster.start(['--nodes', 'n1,n2'], ['--shards', '4']);
 const store = await connect({ config: cluster.configOf('admin'), timeout: hangGuardMs });
 const connection = await cluster.connectAs('admin');

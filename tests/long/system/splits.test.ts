@@ -7,13 +7,10 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { allNew, TestCluster } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { clientDoor, connectTo, programDoor, requestDoor } from '../../upgrade/doors.js';
 import { UpgradeLoad } from '../../upgrade/load.js';
 import { presentBuild, releasedBuild, releases } from '../../upgrade/releases.js';
 import { differences, foundingBuckets, store } from '../../upgrade/stored-data.js';
-
-t.setTimeout(hangGuardMs);
 
 const patient = ['--timeout', '60s'];
 const keys = Array.from({ length: 5000 }, (_, at) => `key-${String(at).padStart(4, '0')}`);

@@ -6,10 +6,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { kvctlPath, type RunResult, runProgram } from '../../support/cluster.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { inDirectory } from '../../support/temporary-directory.js';
-
-t.setTimeout(hangGuardMs);
 
 type Kvctl = (...args: string[]) => Promise<RunResult>;
 

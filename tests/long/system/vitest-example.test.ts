@@ -6,11 +6,8 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { install, npm, readJson, runCommand } from '../../support/installed.js';
 import { inDirectory } from '../../support/temporary-directory.js';
-
-t.setTimeout(hangGuardMs);
 
 const page = readFileSync(join(packageRoot(), 'docs', 'test-cluster.md'), 'utf8');
 const [, example = ''] = /^```typescript\n([\s\S]*?)^```$/m.exec(page) ?? [];

@@ -9,12 +9,9 @@ import { isDeepStrictEqual } from 'node:util';
 import t from '#tap';
 import { randomBetween, seededRandom } from '../../../src/base/index.js';
 import { connect, text } from '../../../src/client/sdk/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { testSeed as seed } from '../../support/seed.js';
 import { until } from '../../support/until.js';
-
-t.setTimeout(hangGuardMs);
 
 const random = seededRandom(seed);
 const below = (limit: number): number => randomBetween(random, 0, limit - 1);

@@ -1,0 +1,14 @@
+/** Tests keep reaching new branches, which discards optimised code. With inlining, compiling costs as much as running. */
+export const compilerFlags: readonly string[] = ['--no-turbo-inlining'];
+
+/** The flags of Node in every test process. */
+export const nodeFlags: readonly string[] = [
+  '--enable-source-maps',
+  // Tests make much short-lived garbage, and a larger heap collects it less often.
+  '--min-semi-space-size=32',
+  '--max-semi-space-size=32',
+  '--initial-old-space-size=512',
+  // Other tests keep the remaining cores busy.
+  '--single-threaded-gc',
+  ...compilerFlags,
+];

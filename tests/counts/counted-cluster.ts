@@ -146,6 +146,9 @@ async function startNode(
   const wal = await openWal(countedDisk(loop, storage), { directory: '/log', segmentBytes, clock });
   const engine = wrapEngine(countedEngine(loop, storage), clock);
   const store = await StateMachine.open(engine, { clock, cacheBytes: 33_554_432, files, onFailure: onFatal, pending });
+  // This happens once in a node's life, and is no cost of the workload that happens to trigger it.
+  // biome-ignore lint/complexity/useLiteralKeys: both members are private.
+  store['changes']['allocateAll']();
   const notebook = new NodeMetadata(engine, clock);
   const bus = network.connect('node');
   const parts = {

@@ -26,6 +26,13 @@ export function adviceFor({ version }: Release): { readonly hold: Hold; readonly
   throw new Error(`docs/upgrading.md does not say how to keep the way back to ${version} open`);
 }
 
+/** A delete removes only the values that its node has seen, and a put that was sent twice has left one on two nodes. */
+const deleteLeaderless = (client: RingraftClient, bucket: string, key: string): Promise<true> =>
+  until(`no replica has ${key}`, async () => {
+    await client.delete(bucket, key);
+    return (await client.get(bucket, key, { readQuorum: 3, strict: true })) === undefined;
+  });
+
 /** A cluster, and the expected value of every key that was written to it. */
 export class Site {
   private readonly written: { readonly bucket: string; readonly key: string; readonly value?: string }[] = [];
@@ -117,7 +124,7 @@ export class Site {
           const key = `${stage}.${at}`;
           const value = key.repeat(at === 0 ? 5000 : 1);
           await client.put(bucket, key, value, at === 1 ? { ttlMs: 86_400_000 } : {});
-          if (at === 2) await client.delete(bucket, key);
+          if (at === 2) await (bucket === 'carts' ? deleteLeaderless(client, bucket, key) : client.delete(bucket, key));
           this.written.push(at === 2 ? { bucket, key } : { bucket, key, value });
         }
       }

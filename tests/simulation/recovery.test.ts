@@ -22,6 +22,8 @@ import {
   seeds,
 } from './recovery-steps.js';
 import type { SimNode } from './sim-node.js';
+import { wrongPair } from './store/pairs.js';
+import { Timeline } from './store/truth.js';
 
 test(
   'the last of three nodes serves what it had, under revisions above those that are lost',
@@ -403,5 +405,43 @@ test(
     await s.wait(client.put('default', 'anna', '{"email":"a@x"}'));
     await t.throwsAsync(s.wait(client.put('default', 'bob', '{"email":"a@x"}')), { code: 'NOT_UNIQUE' });
     await returnEmpty(s, lost);
+  }),
+);
+
+test(
+  'a transaction that the survivor has in only one of its shards is applied in part, and the checker allows only that',
+  clusterScenario({ shards: 2, seeds }, async (t, s) => {
+    await s.begin();
+    const keys = s.map.shards.map((shard) => [...'abcdefgh'].find((key) => has(shard, key)) as string);
+    const issuedMs = new Map<string, number>();
+    const write = async (pair: number): Promise<readonly string[]> => {
+      const puts = keys.map((key) => ({ op: 'put', key, value: JSON.stringify({ key, pair }) }) as const);
+      for (const { value } of puts) issuedMs.set(value, s.world.nowMs);
+      await s.wait(s.client.raw.transact('default', { do: puts }));
+      await s.world.runUntil(s.world.nowMs + 20);
+      return puts.map(({ value }) => value);
+    };
+    const read = async (): Promise<readonly string[]> =>
+      (await s.wait(s.client.raw.getTogether('default', keys))).map((found) => String(found?.value));
+    const [first, second] = [await write(1), await write(2)];
+    await s.rest('all replicas have the keys');
+    const lost = s.map.shards.map(({ id }) => s.cluster.leaderOf(id)?.id) as [NodeId, NodeId];
+    const survivor = s.cluster.members.find(({ id }) => !lost.includes(id)) as SimNode;
+    s.cluster.network.cut(lost[0], survivor.id, Number.POSITIVE_INFINITY);
+    const third = await write(3);
+    lose(s, lost);
+    const recovery = { atMs: s.world.nowMs, kept: new Timeline() };
+    await recover(s, lost);
+    const halves = await read();
+    t.deepEqual(halves, [second[0], third[1]]);
+    const fourth = await write(4);
+    t.deepEqual(await read(), fourth);
+    await returnEmpty(s, lost);
+
+    for (const value of [...first, ...second, ...halves]) recovery.kept.values.add(value);
+    t.is(wrongPair(halves, [recovery], issuedMs), undefined);
+    t.is(wrongPair(halves, [], issuedMs), 'a pair has halves of transactions 2 and 3');
+    t.is(wrongPair([first[0], second[1]], [recovery], issuedMs), 'a pair has halves of transactions 1 and 2');
+    t.is(wrongPair([second[0], fourth[1]], [recovery], issuedMs), 'a pair has halves of transactions 2 and 4');
   }),
 );

@@ -2,6 +2,7 @@
 import type { BucketId } from '../../../src/base/index.js';
 import { wallStartMs } from '../life.js';
 import { filters, hotKey, memberKeys, pairKeys } from './keys.js';
+import { wrongPair } from './pairs.js';
 import type { Program } from './program.js';
 import { Call, listed, mayHaveExpired, wrongListing, wrongValue } from './reads.js';
 import { fieldOf, type Run } from './run.js';
@@ -98,13 +99,13 @@ export class ReadLoad {
 
   /** Both keys of a pair are always written by one transaction. */
   private async pair(call: Call): Promise<void> {
-    const found = await this.program.keys.getTogether(call.bucket, pairKeys(this.program));
-    const [one, other] = found.map((entry) => fieldOf(entry?.value.toString(), 'pair'));
+    const { site } = this.program;
+    const keys = pairKeys(this.program);
+    const values = (await this.program.keys.getTogether(call.bucket, keys)).map((entry) => entry?.value.toString());
     // A mirror applies the changes of a transaction one by one.
-    if (one === undefined || other === undefined || this.program.site.source !== undefined) return;
-    call.judge('transaction', () =>
-      one === other ? undefined : `a pair has halves of transactions ${one} and ${other}`,
-    );
+    if (site.source !== undefined) return;
+    call.judge('transaction', () => wrongPair(values, site.recoveries, this.run.issuedMs));
+    for (const [at, key] of keys.entries()) call.judge('read', (moment) => wrongValue(moment, key, values[at]));
   }
 
   async members(call: Call): Promise<void> {

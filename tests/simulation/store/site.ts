@@ -20,7 +20,7 @@ import { Eras } from './eras.js';
 import type { Effects } from './features.js';
 import { clusterName, serve, subjectPrefix } from './node-services.js';
 import { recordChanges } from './recorder.js';
-import { type BucketTruth, Timeline, type Version } from './truth.js';
+import { type BucketTruth, type ForcedRecovery, Timeline, type Version } from './truth.js';
 import { boundWork } from './work.js';
 
 /** Machines per cluster. Those that do not bootstrap it may join. */
@@ -57,6 +57,8 @@ export class Site {
   readonly timelines = [new Timeline()];
   /** The timelines that forced recoveries of the current cluster have ended. */
   lostTimelines: Timeline[] = [];
+  /** The forced recoveries of this cluster and of earlier ones, whose backups it may restore. */
+  readonly recoveries: ForcedRecovery[] = [];
   /** The world time since which locks are suspended, or Infinity if they may be granted. */
   locksHeldSinceMs = Number.POSITIVE_INFINITY;
   /** Keys that some client has tried to delete. */
@@ -271,6 +273,7 @@ export class Site {
     this.timelines.push(kept);
     kept.cut(enter());
     this.lostTimelines.push(lost);
+    this.recoveries.push({ atMs: this.world.nowMs, kept });
     this.locksHeldSinceMs = Math.min(this.locksHeldSinceMs, this.world.nowMs);
   }
 

@@ -4,13 +4,14 @@
  *
  * 1. There is one moment between the call and its first result at which every key had what the scan shows. So a write
  *    never shows without one that was acknowledged before it began.
- * 2. Both keys of a pair are from the same transaction.
+ * 2. Both keys of a pair are from the same transaction (`pairs.ts`).
  * 3. TTLs are judged at that moment, however late a key is read.
  */
 import { pause } from '../../../src/base/index.js';
 import { ignoreFailure, inSnapshot, type ScanItem, snapshotsOf } from '../../../src/client/direct/index.js';
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
+import { wrongPair } from './pairs.js';
 import { expected, type Program } from './program.js';
 import { Call, type Moment } from './reads.js';
 import { fieldOf, type Run } from './run.js';
@@ -99,11 +100,9 @@ export class SnapshotLoad {
     // A mirror applies the changes of a transaction one by one.
     if (this.program.site.source !== undefined) return undefined;
     for (const pair of ['pair-1', 'pair-2']) {
-      const [one, other] = ['left', 'right'].map((half) =>
-        fieldOf(items.get(`${pair}-${half}`)?.value.toString(), 'pair'),
-      );
-      if (one !== undefined && other !== undefined && one !== other)
-        return `${pair} has halves of transactions ${one} and ${other}`;
+      const values = ['left', 'right'].map((half) => items.get(`${pair}-${half}`)?.value.toString());
+      const wrong = wrongPair(values, this.program.site.recoveries, this.run.issuedMs);
+      if (wrong !== undefined) return wrong;
     }
     return undefined;
   }

@@ -115,6 +115,9 @@ export class Timeline {
   }
 }
 
+/** `kept` is the timeline that the recovery began. */
+export type ForcedRecovery = { readonly atMs: number; readonly kept: Timeline };
+
 export const shown = (value: string | undefined): string => value?.replace(/,"pad":"x*"/, '') ?? 'nothing';
 
 export const describe = ({ value, revision, appliedMs }: Version): string =>

@@ -242,7 +242,7 @@ export class WriteLoad {
 
   async transact(program: Program, call: Call): Promise<void> {
     const keys = pairKeys(program);
-    const pair = this.writes.length;
+    const pair = this.run.issuedMs.size;
     const values = new Map(keys.map((key) => [key, this.run.newValue({ pair })]));
     const [left] = keys;
     const isConditional = program.between(0, 1) === 0;

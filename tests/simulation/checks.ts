@@ -8,6 +8,7 @@
  * 4. State-machine safety: no two replicas commit or apply different entries at one index.
  * 5. Terms and commit indexes never decrease within an incarnation. The applied index never exceeds the commit index.
  * 6. A log with an entry of the current term never shrinks in that term, because it cannot conflict with the leader's.
+ * 7. A leader advances its commit index only to an entry of its own term (Raft §5.4.2).
  */
 import { crc32 } from 'node:zlib';
 import type { ShardId } from '../../src/base/index.js';
@@ -144,6 +145,11 @@ export class Checks {
     const isNews = raft.lastIndex !== seen.lastIndex || lastTerm !== seen.lastTerm;
     if (isNews && !isPrivate) this.checkMatching(node, group);
     if (raft.isLeader && (!seen.wasLeader || term !== seen.term)) this.checkElection(node, group);
+    const hasCommittedAsLeader =
+      raft.isLeader && seen.wasLeader && term === seen.term && raft.commitIndex > seen.commit;
+    if (hasCommittedAsLeader && raft.term(raft.commitIndex) !== term) {
+      throw new Violation('commit', `${node} shard ${shardId}: entry ${raft.commitIndex} is not of its term ${term}`);
+    }
     if (raft.commitIndex > seen.commit) this.checkCommit(node, group, seen.commit);
     seen.wasLeader = raft.isLeader;
     seen.term = term;

@@ -12,6 +12,7 @@
  * 6. The feature level never decreases. No log has an entry of a level that its node does not support or that its
  *    directory is not marked for. When the map names a level, every node with a replica supports it and is marked for
  *    it.
+ * 7. A node creates a replica only after it has saved a map that places the shard on it.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type NodeId, type ReplicaId, type ShardId, systemShardId } from '../../src/base/index.js';
@@ -20,6 +21,7 @@ import { foundingRecords, historyOfRecords, mapOfRecords } from '../../src/node/
 import { isMoving, movesInFlight } from '../../src/node/cluster/planning.js';
 import { isLeaderlessGroup } from '../../src/node/leaderless/index.js';
 import type { Host } from '../../src/node/multiraft/index.js';
+import { isPlacedOn } from '../../src/node/multiraft/map/local-map.js';
 import {
   allShards,
   type ClusterMap,
@@ -40,6 +42,8 @@ export type LevelLimit = (node: NodeId) => number;
 const nameOf = (shardId: ShardId, id: ReplicaId): string => `${shardId}:${id}`;
 
 export class ClusterChecks {
+  /** Each node with each shard that one of its saved maps has placed on it. */
+  private readonly savedPlacements = new Set<string>();
   private readonly records = new Map<string, string>();
   /** All maps, oldest first. */
   private readonly maps: ClusterMap[] = [];
@@ -240,6 +244,10 @@ export class ClusterChecks {
     return first !== undefined && nodes[first] === node && !this.homes.has(nameOf(shardId, first));
   }
 
+  onMapSaved(node: NodeId, map: ClusterMap): void {
+    for (const shard of allShards(map)) if (isPlacedOn(shard, node)) this.savedPlacements.add(`${node} ${shard.id}`);
+  }
+
   /** Wraps a node's log to observe which replicas are created and removed. */
   watchLog(node: NodeId, wal: Wal): Wal {
     const held = new Map<ShardId, ReplicaId>();
@@ -276,6 +284,11 @@ export class ClusterChecks {
       const other = this.homes.get(name);
       if ((other !== undefined || this.removed.has(name)) && !this.olderDisks.has(node)) {
         throw new Violation('replica id', `${node} begins ${replicaId} of shard ${shardId}, which was on ${other}`);
+      }
+      // The replica of a new half may follow from the parent's log alone.
+      const isHalf = this.map?.shards.find(({ id }) => id === shardId)?.split !== undefined;
+      if (!isHalf && !this.savedPlacements.has(`${node} ${shardId}`)) {
+        throw new Violation('saved map', `${node} creates a replica of shard ${shardId} before saving a map with it`);
       }
       held.set(shardId, replicaId);
       news.push(() => this.homes.set(name, node));

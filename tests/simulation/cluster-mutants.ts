@@ -59,5 +59,3 @@ export const clusterMutants = {
   'map-not-kept-first': mapNotKeptFirst,
   'level-raised-unprepared': levelRaisedUnprepared,
 } as const;
-
-export const isClusterMutant = (name: string): boolean => Object.hasOwn(clusterMutants, name);

@@ -142,7 +142,7 @@ class ClusterSimulation {
     if (buckets.length > 0) this.leaderless = this.loadOf(buckets);
     if (company !== undefined) this.splitLoad = new SplitLoad(company, world, cluster, trace, this.serving);
     const kinds = options.kinds ?? usualClusterKinds;
-    const plan = { untilMs: this.faultsEndMs, nodes: cluster.nodes.length };
+    const plan = { untilMs: this.faultsEndMs, nodes: cluster.nodes.length, isDense: options.isDense === true };
     // Nodes of the first release have neither leaderless buckets nor splits.
     const isNew = buckets.length > 0 || company !== undefined;
     const others = drawClusterFaults(world, {
@@ -151,6 +151,7 @@ class ClusterSimulation {
     });
     const drawn = company === undefined ? others : withSplits(world, others, plan);
     this.faults = options.faults ?? drawn;
+    world.vary(options.variant);
     if (this.faults.some(({ kind }) => kind === 'update')) {
       // All nodes start with the old version, or all except the first few.
       cluster.nodes.forEach((node, at) => void node.install(at >= seed % 4));

@@ -134,6 +134,8 @@ export type FaultPlan = {
   /** Faults begin within this time. */
   readonly untilMs: number;
   readonly most: number;
+  /** Draws exactly `most` faults. */
+  readonly isDense?: boolean;
   readonly nodes: number;
   readonly kinds: readonly FaultKind[];
 };
@@ -142,10 +144,10 @@ export type FaultPlan = {
 const isLong = (kind: FaultKind): boolean => kind === 'bridge' || kind === 'leader-crash';
 
 /** Draws the faults of a run. */
-export function drawFaults(world: World, { untilMs, most, nodes, kinds }: FaultPlan): readonly Fault[] {
+export function drawFaults(world: World, { untilMs, most, isDense, nodes, kinds }: FaultPlan): readonly Fault[] {
   const pool = kinds.flatMap((kind) => Array<FaultKind>(isAction(kind) ? 1 : weights[kind]).fill(kind));
   if (pool.length === 0) return [];
-  const count = world.between(1, most);
+  const count = isDense ? most : world.between(1, most);
   const faults: Fault[] = [];
   let previousMs = 0;
   for (let i = 0; i < count; i++) {

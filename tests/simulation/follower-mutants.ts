@@ -39,5 +39,3 @@ export const followerMutants = {
   'follower-commits-other-entry': () => undoable([PairedReads], commitsOtherEntry),
   'any-term-confirms': () => undoable([TermChecks], anyTermConfirms),
 } as const;
-
-export const isFollowerMutant = (name: string): boolean => name in followerMutants;

@@ -23,5 +23,3 @@ export const entriesLater = (engine: Engine): Engine => ({
     };
   },
 });
-
-export const isIndexMutant = (name: string): boolean => name === 'index-after-data';

@@ -166,6 +166,9 @@ export class LeaderlessClients {
       );
       const key = `key-${randomBetween(this.random, 1, this.options.keys)}`;
       if (this.chance(0.4)) await this.read(bucket, key, this.pick([undefined, undefined, ConsistencyLevel.One]));
+      // Only writes of the same millisecond can have equal timestamps.
+      else if (bucket.name === 'newest' && this.chance(0.5))
+        await Promise.all([this.write(bucket, key), this.write(bucket, key)]);
       else await this.write(bucket, key);
     }
     this.running--;

@@ -81,6 +81,13 @@ export class LeaderlessClocks {
     return this.timesMs.every((wallMs) => Math.abs(wallMs - this.trueMs) < 2);
   }
 
+  /** Reads seldom show an early removal, because most values are overwritten or expire before the clocks agree again. */
+  judgeExpiry(expiresAtMs: number): void {
+    const earlyMs = Math.round(expiresAtMs - this.trueMs);
+    if (this.wrong.size > 1 || this.originMs === 0 || earlyMs <= this.slackMs) return;
+    this.world.fail(new Violation('time', `${this.world.running} removes a value ${earlyMs} ms before it expires`));
+  }
+
   judgeWrite(deed: Deed): void {
     const host = this.nodes().find(({ id }) => id === deed.node)?.host;
     if (this.wrong.size > 1 || host === undefined || !timeOf(host).isConfirmed) return;

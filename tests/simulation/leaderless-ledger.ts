@@ -126,6 +126,17 @@ ReplicaState.prototype.write = function (this: ReplicaState, key, merge, asked, 
   return written;
 };
 
+/** Called with the expiry time of each value that a replica removes as expired. */
+let onExpiry: ((expiresAtMs: number) => void) | undefined;
+
+const { tidy } = ReplicaState.prototype;
+ReplicaState.prototype.tidy = function (this: ReplicaState, key, upToMs, ...rest) {
+  const objects = Reflect.get(this, 'objects') as { find(key: ObjectKey): CrdtObject };
+  for (const { expiresAtMs, isDeleted } of onExpiry === undefined ? [] : objects.find(key).entries)
+    if (!isDeleted && expiresAtMs > 0 && expiresAtMs <= upToMs) onExpiry?.(expiresAtMs);
+  return tidy.call(this, key, upToMs, ...rest);
+};
+
 /** In a run, the long values and the fuller sets and maps count as large, so that their requests take turns. */
 const isLarge = Reflect.get(LargeObjects.prototype, 'isLarge') as (bytes: number, entries: number) => boolean;
 Object.defineProperty(LargeObjects.prototype, 'isLarge', {
@@ -197,17 +208,20 @@ export class Ledger {
     private readonly running: () => string,
     private readonly trace: (node: string, what: string) => void,
     private readonly onDeed: (deed: Deed) => void = () => {},
+    private readonly onExpired: (expiresAtMs: number) => void = () => {},
   ) {}
 
   /** Records every write in this process until `close`. */
   open(): void {
     onWrite = (_, written) => this.note({ ...written, node: this.running() });
+    onExpiry = this.onExpired;
     onDoubt = (clock) => this.noteForgotten(clock);
     onRead = (requestId, seen) => void this.readBy.set(requestId, seen);
   }
 
   close(): void {
     onWrite = undefined;
+    onExpiry = undefined;
     onDoubt = undefined;
     onRead = undefined;
   }

@@ -59,6 +59,7 @@ export class LeaderlessLoad {
       () => parts.world.running ?? '?',
       parts.trace,
       (deed) => this.judgeWrite(deed),
+      (expiresAtMs) => this.clocks.judgeExpiry(expiresAtMs),
     );
     this.told = new ToldClocks(() => parts.world.running ?? '?');
     this.clients = new LeaderlessClients(

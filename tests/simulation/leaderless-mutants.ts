@@ -12,7 +12,6 @@ import { ReplicaSet } from '../../src/node/leaderless/replicas/replica-set.js';
 import { ReplicaState } from '../../src/node/leaderless/replicas/replica-state.js';
 import { OperationKind } from '../../src/protocol/wire/index.js';
 import { setReadonly } from './patching.js';
-import { mergingWatchMutants } from './watch-mutants.js';
 
 /** More than the number of nodes, so that an actor modulo this number identifies its node. */
 const mostNodes = 32;
@@ -149,6 +148,3 @@ export const leaderlessMutants = {
   'removed-before-given': removedBeforeGiven,
   'tie-kept-locally': tieKeptLocally,
 } as const;
-
-export const isLeaderlessMutant = (name: string): boolean =>
-  Object.hasOwn({ ...leaderlessMutants, ...mergingWatchMutants }, name);

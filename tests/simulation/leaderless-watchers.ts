@@ -29,7 +29,11 @@ class Watcher {
   since: string | undefined;
   private held = new Map<string, string>();
 
-  constructor(readonly bucket: MapBucket) {}
+  constructor(
+    readonly bucket: MapBucket,
+    /** Whether it stays away from its first key until the end, when the nodes may have forgotten its position. */
+    readonly goesOffline: boolean,
+  ) {}
 
   hear(events: readonly WatchEvent[], answer: WatchAnswer): void {
     if (answer.isReset) this.held = new Map();
@@ -59,7 +63,7 @@ export class LeaderlessWatchers {
 
   constructor(private readonly parts: LeaderlessWatchersParts) {
     this.random = parts.world.fork();
-    this.watchers = parts.buckets.map((bucket) => new Watcher(bucket));
+    this.watchers = parts.buckets.flatMap((bucket) => [new Watcher(bucket, false), new Watcher(bucket, true)]);
   }
 
   start(): void {
@@ -82,6 +86,7 @@ export class LeaderlessWatchers {
 
   private async watch(watcher: Watcher): Promise<void> {
     while (!this.isStopped) {
+      while (watcher.goesOffline && watcher.all !== '' && !this.isJudging) await this.wait(200);
       const { there } = this.parts.serving;
       if (there.length === 0 || this.between(0, 9) === 0) await this.wait(this.between(1, 500));
       if (there.length > 0) await this.ask(watcher, there[this.between(0, there.length - 1)] as Serving);
@@ -130,7 +135,7 @@ export class LeaderlessWatchers {
     this.isJudging = true;
     const there = new Map<MapBucket, string>();
     const look = async (): Promise<void> => {
-      for (const { bucket } of this.watchers) there.set(bucket, await heldOf(serving.there[0] as Serving, bucket));
+      for (const bucket of this.parts.buckets) there.set(bucket, await heldOf(serving.there[0] as Serving, bucket));
     };
     let isLooked = false;
     look().then(

@@ -5,13 +5,14 @@ import { join } from 'node:path';
 import { messageOf } from '../../src/base/index.js';
 import { encodeHistory } from '../../src/harness/checker/index.js';
 import { startProgress } from '../../src/tools/terminal/index.js';
-import { usualClusterKinds } from './cluster-simulation.js';
 import { describeFault, type FaultKind } from './faults.js';
 import { minimizeFaults, sumFaults } from './minimize.js';
-import { modeOfMutant, runInMode, type SeedResult } from './mode.js';
-import { applyMutant, seededMutantNames } from './mutants.js';
+import { runInMode, type SeedResult } from './mode.js';
+import { type Confirmation, confirmMutant, describeConfirmation } from './mutant-search.js';
+import { readMutantSeeds, recordMutantSeed } from './mutant-seeds.js';
+import { applyMutant } from './mutants.js';
 import { type Options, parseOptions, usage } from './options.js';
-import { runPool } from './pool.js';
+import { runPool, withWorkers } from './pool.js';
 import { PairTable } from './store/features.js';
 
 type Failure = { readonly seed: number; readonly check: string };
@@ -138,39 +139,41 @@ async function manySeeds(given: Options): Promise<boolean> {
   return failures.length === 0;
 }
 
-async function allMutants(given: Options): Promise<boolean> {
-  const found: { name: string; foundAtSeed: number | null; seeds: number; check: string | null }[] = [];
-  for (const name of seededMutantNames) {
-    let seen: SeedResult | undefined;
-    let seeds = 0;
-    const mode = { ...given.mode, ...modeOfMutant(name) };
-    await runPool({
-      ...given,
-      seeds: given.most,
-      mutant: name,
-      mode: mode.isCluster === true ? { ...mode, kinds: usualClusterKinds } : mode,
-      checkEvery: 0,
-      onResult: (result) => {
-        seeds++;
-        // Some mutants also stall the cluster, but only a safety violation counts as finding them.
-        const isBroken = result.failure !== undefined && result.failure.check !== 'liveness';
-        if (isBroken && (seen === undefined || result.seed < seen.seed)) seen = result;
-        return seen === undefined;
-      },
-    });
-    const row = { name, foundAtSeed: seen?.seed ?? null, seeds, check: seen?.failure?.check ?? null };
-    found.push(row);
-    say(
-      `${name.padEnd(36)} ${row.foundAtSeed === null ? `ESCAPED ${seeds} seeds` : `seed ${row.foundAtSeed}: ${row.check}`}`,
-    );
+async function allMutants({ only, jobs, from, most, record, json }: Options): Promise<boolean> {
+  const recorded = readMutantSeeds();
+  const results: Confirmation[] = [];
+  const pending = only.values();
+  await withWorkers(Math.min(jobs, only.length), async ({ run }) => {
+    for (const name of pending) {
+      const result = await confirmMutant(name, { run, recorded: recorded[name], from, maxRuns: most });
+      results.push(result);
+      say(describeConfirmation(result));
+      // Save at once, because a long search may be stopped.
+      if (record && result.found !== undefined) recordMutantSeed(name, result.found);
+    }
+  });
+  const found = results.filter((result) => result.found !== undefined).length;
+  const stale = results.filter(({ isStale }) => isStale).length;
+  const failures = results.flatMap((result) => result.failures);
+  if (json) {
+    const mutants = results
+      .toSorted((a, b) => only.indexOf(a.name) - only.indexOf(b.name))
+      .map(({ name, found, runs, isStale }) => ({
+        name,
+        foundAtSeed: found?.seed ?? null,
+        variant: found?.variant ?? null,
+        check: found?.check ?? null,
+        runs,
+        isStale,
+      }));
+    process.stdout.write(`${JSON.stringify({ mutants, failures })}\n`);
+  } else {
+    const lines = [`${found} of ${only.length} mutants found`];
+    if (stale > 0) lines.push(`stale seeds: ${stale}${record ? '' : '; --record saves the new ones'}`);
+    if (failures.length > 0) lines.push(`runs that fail without a mutant: ${failures.length}`);
+    process.stdout.write(`${lines.join('\n')}\n`);
   }
-  const mutants = found.map(({ name, foundAtSeed }) => ({ name, foundAtSeed }));
-  if (given.json) process.stdout.write(`${JSON.stringify({ mutants })}\n`);
-  else {
-    const caught = mutants.filter(({ foundAtSeed }) => foundAtSeed !== null).length;
-    process.stdout.write(`${caught} of ${mutants.length} mutants found\n`);
-  }
-  return mutants.every(({ foundAtSeed }) => foundAtSeed !== null);
+  return found === only.length && failures.length === 0;
 }
 
 async function main(): Promise<boolean> {

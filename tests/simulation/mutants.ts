@@ -3,7 +3,7 @@
  * only in the tests: each replaces a method of the product in this process.
  *
  * A mutant reaches private members by brackets, so that the compiler checks them; see `patching.ts`.
- * A mutant stays enabled until the process ends.
+ * A mutant stays enabled until the process ends, unless `with-mutant.ts` enables it.
  */
 import { noReplica, type ShardId } from '../../src/base/index.js';
 import { DiskSpaceMonitor } from '../../src/node/multiraft/disks/disk-space-monitor.js';
@@ -38,7 +38,7 @@ import { quorumMutants } from './quorum-mutants.js';
 import { splitMutants } from './split-mutants.js';
 import { storeMutants } from './store/mutants.js';
 import { transactionMutants } from './transaction-mutants.js';
-import { mergingWatchMutants, watchMutants } from './watch-mutants.js';
+import { watchMutants } from './watch-mutants.js';
 
 /** The hooks by which a mutant wraps the host's log and engine. */
 export const mutation: { wal: (wal: Wal) => Wal; engine: (engine: Engine) => Engine } = {
@@ -306,7 +306,6 @@ const mutants = {
   ...scriptedLeaderlessSplitMutants,
   ...watchMutants,
   ...transactionMutants,
-  ...mergingWatchMutants,
   ...storeMutants,
 } as const;
 
@@ -314,7 +313,7 @@ export type MutantName = keyof typeof mutants;
 export const mutantNames = Object.keys(mutants) as readonly MutantName[];
 
 /** Seeds do not find these. docs/testing.md names the scripted test that fails with each. */
-const scriptedMutants: readonly MutantName[] = [
+const scriptedMutants = [
   'sessions-age-by-stamps',
   'strict-delete-reads-nothing',
   'difference-not-announced',
@@ -324,8 +323,12 @@ const scriptedMutants: readonly MutantName[] = [
   'clock-counts-outside-its-arc',
   'former-holders-forgotten',
   'half-gets-dots-only',
-];
-export const seededMutantNames = mutantNames.filter((name) => !scriptedMutants.includes(name));
+] as const satisfies readonly MutantName[];
+
+export type SeededMutantName = Exclude<MutantName, (typeof scriptedMutants)[number]>;
+export const seededMutantNames = mutantNames.filter(
+  (name): name is SeededMutantName => !scriptedMutants.some((scripted) => scripted === name),
+);
 
 /** Enables the mutant in this process. */
 export const applyMutant = (name: MutantName): void => void mutants[name]();

@@ -45,6 +45,7 @@ export type Passage = {
 
 const minDelayMs = 0.05;
 const usualDelayMs = 0.4;
+const replayDelayMs = 400;
 
 export class Network {
   readonly weather: NetworkWeather = { loss: 0, duplication: 0, reorder: 0, jitterMs: 0, damage: 0 };
@@ -59,6 +60,8 @@ export class Network {
   watch: (passage: Passage) => boolean = () => true;
   /** Whether a message with this subject may be duplicated. */
   mayDouble: (subject: string) => boolean = () => true;
+  /** Whether duplication also repeats whole snapshot transfers, so late that the receiver has newer entries. */
+  replaysSnapshots = false;
   /** What clients learn about the number of servers. Undefined means unknown. */
   hasSingleServer: boolean | undefined;
   /** The extra one-way latency between two processes. */
@@ -199,6 +202,8 @@ export class Network {
       counts.lost++;
       return;
     }
+    if (this.replaysSnapshots && lane === 'snapshot' && weather.duplication > 0)
+      world.at(replayDelayMs, () => listener.owner.life.run(() => this.deliver(listener, message)));
     let copies = 1;
     if (from !== to && world.chance(weather.duplication) && this.mayDouble(message.subject)) {
       counts.doubled++;

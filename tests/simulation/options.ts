@@ -4,7 +4,7 @@ import { parseArgs } from 'node:util';
 import { usualClusterKinds } from './cluster-simulation.js';
 import { clusterKinds, type FaultKind, faultKinds, furtherKinds } from './faults.js';
 import type { Mode } from './mode.js';
-import { type MutantName, mutantNames } from './mutants.js';
+import { type MutantName, mutantNames, seededMutantNames } from './mutants.js';
 import { type Feature, features, type Preset } from './store/features.js';
 
 export const usage = `npm run sim -- [options]
@@ -16,7 +16,7 @@ safety properties after every event, that all replicas converge, and that the cl
   --from N         the first seed                             [default: 1]
   --store          the whole store: each seed picks features, bucket settings and admin commands
   --on A,B         with --store: enable these features in every seed. The flags below are presets for it
-  --off A,B        with --store: disable these features in every seed
+  --off A,B        with --store: disable these features in every seed; "others" stands for all that are not enabled
   --cluster        self-managing clusters: nodes join, leave and die, shards are moved
   --splits         as --cluster, and shards are split: with watchers, transactions or leaderless buckets in turn
   --value-files    as --cluster, or with --splits, and nearly all values are stored in value files
@@ -29,11 +29,15 @@ safety properties after every event, that all replicas converge, and that the cl
   --faults A,B     only these kinds of fault                  [default: all]
   --with A,B       these kinds as well
   --without A,B    not these kinds
+  --dense          the maximum number of faults in every seed; not with --store
   --jobs N         parallel processes                         [default: the number of cores]
   --seed N         one seed, with its trace on standard output
+  --variant N      the same settings and faults with other latencies and timers   [default: 0]
   --mutant NAME    inject this known bug
-  --mutants        inject every known bug in turn, until a seed detects it
-  --most N         with --mutants: maximum number of seeds for each bug    [default: 2000]
+  --mutants        confirm every known bug with its recorded seed, and search if that seed is stale
+  --only A,B       with --mutants: only these bugs
+  --record         with --mutants: save the seeds in tests/simulation/mutant-seeds.json
+  --most N         with --mutants: maximum number of runs for each bug    [default: 2000]
   -o json          print the result as one JSON object
   --help
 
@@ -55,6 +59,8 @@ const presets = {
 } as const satisfies Readonly<Record<string, Feature>>;
 
 const clusterFlags = ['cluster', 'splits', 'value-files'];
+/** Each mutant has its own mode and faults. */
+const mutantsFlags = ['mutants', 'only', 'record', 'most', 'from', 'jobs', 'output', 'help'];
 
 /** Throws for a flag that would be ignored. */
 function checkFlags(given: ReadonlySet<string>): void {
@@ -68,8 +74,13 @@ function checkFlags(given: ReadonlySet<string>): void {
   if (isStore || hasWholeNodes) refuse(['residents', 'shared-since'], 'is not for whole nodes');
   if (!isStore && hasWholeNodes) refuse(['watched', 'indexed', 'transactions'], 'needs --store to run on whole nodes');
   if (!given.has('leaderless')) refuse(['shared-since'], 'needs --leaderless');
-  if (!given.has('mutants')) refuse(['most'], 'needs --mutants');
-  else refuse(['seed', 'seeds', 'mutant', 'store', ...Object.keys(presets)], 'does not go with --mutants');
+  if (isStore) refuse(['dense'], 'cannot be combined with --store');
+  if (!given.has('mutants')) refuse(['most', 'only', 'record'], 'needs --mutants');
+  else
+    refuse(
+      [...given].filter((flag) => !mutantsFlags.includes(flag)),
+      'does not go with --mutants',
+    );
   if (given.has('seed')) refuse(['seeds', 'from', 'jobs', 'output'], 'does not go with --seed');
 }
 
@@ -87,7 +98,7 @@ function presetOf(
     ...list('on'),
     ...Object.entries(presets).flatMap(([flag, feature]) => (given.has(flag) ? [feature] : [])),
   ];
-  const off = list('off');
+  const off = lists.off === 'others' ? features.filter((feature) => !on.includes(feature)) : list('off');
   const both = on.find((feature) =>
     off.includes(feature === 'promotion' && off.includes('mirror') ? 'mirror' : feature),
   );
@@ -117,10 +128,14 @@ export function parseOptions(args: readonly string[]) {
       faults: { type: 'string' },
       with: { type: 'string' },
       without: { type: 'string' },
+      dense: { type: 'boolean', default: false },
+      variant: { type: 'string', default: '0' },
       jobs: { type: 'string', default: String(availableParallelism()) },
       seed: { type: 'string' },
       mutant: { type: 'string' },
       mutants: { type: 'boolean', default: false },
+      only: { type: 'string' },
+      record: { type: 'boolean', default: false },
       most: { type: 'string', default: '2000' },
       output: { type: 'string', short: 'o', default: 'text' },
       help: { type: 'boolean', short: 'h', default: false },
@@ -128,7 +143,10 @@ export function parseOptions(args: readonly string[]) {
   });
   const given = new Set(tokens.flatMap((token) => (token.kind === 'option' ? [token.name] : [])));
   checkFlags(given);
-  const number = (name: 'seeds' | 'from' | 'jobs' | 'most' | 'seed' | 'shared-since', least: number): number => {
+  const number = (
+    name: 'seeds' | 'from' | 'jobs' | 'most' | 'seed' | 'variant' | 'shared-since',
+    least: number,
+  ): number => {
     const value = Number(values[name]);
     if (!Number.isSafeInteger(value) || value < least)
       throw new RangeError(`--${name} is a whole number from ${least} on`);
@@ -142,6 +160,11 @@ export function parseOptions(args: readonly string[]) {
     });
   const mutant = values.mutant as MutantName | undefined;
   if (mutant !== undefined && !mutantNames.includes(mutant)) throw new RangeError(`no mutant is called ${mutant}`);
+  const only = values.only?.split(',').map((name) => {
+    const known = seededMutantNames.find((seeded) => seeded === name);
+    if (known === undefined) throw new RangeError(`--only: no mutant with a seed is called ${name}`);
+    return known;
+  });
   if (values.output !== 'text' && values.output !== 'json') throw new RangeError('-o is text or json');
   const isCluster = values.store || values.cluster || values.splits || values['value-files'];
   const without = list('without') ?? [];
@@ -152,6 +175,8 @@ export function parseOptions(args: readonly string[]) {
   const mode: Mode = {
     ...(values.store && { preset: presetOf(given, values) }),
     isCluster,
+    isDense: values.dense,
+    variant: number('variant', 0),
     hasSplits: values.splits,
     hasValueFiles: values['value-files'],
     hasResidents: values.residents,
@@ -174,6 +199,8 @@ export function parseOptions(args: readonly string[]) {
     mode,
     mutant,
     mutants: values.mutants,
+    only: only ?? seededMutantNames,
+    record: values.record,
     json: values.output === 'json',
   };
 }

@@ -1,5 +1,6 @@
 /** Runs seeds in parallel processes and delivers the results as they arrive, in no particular order. */
 import { fork } from 'node:child_process';
+import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import type { Mode, SeedResult } from './mode.js';
 import type { MutantName } from './mutants.js';
@@ -18,46 +19,56 @@ export type PoolOptions = {
   readonly onResult: (result: SeedResult) => boolean;
 };
 
+/** A run makes much short-lived garbage, and a larger young generation collects it less often. */
+const workerFlags = ['--enable-source-maps', '--min-semi-space-size=32', '--max-semi-space-size=32'];
 const workerPath = fileURLToPath(new URL('./worker.js', import.meta.url));
 
-export function runPool(options: PoolOptions): Promise<void> {
-  let next = options.from;
-  const end = options.from + options.seeds;
-  let goesOn = true;
-  const job = (): Promise<void> =>
-    new Promise((resolve, reject) => {
-      const child = fork(workerPath, options.mutant === undefined ? [] : [options.mutant], {
-        execArgv: ['--enable-source-maps'],
+/** A process that runs one seed at a time. */
+export class SeedWorker {
+  private readonly child = fork(workerPath, { execArgv: workerFlags });
+
+  readonly run = async (request: WorkerRequest): Promise<SeedResult> => {
+    const { child } = this;
+    const { seed, mutant } = request;
+    const result = await new Promise<SeedResult>((resolve, reject) => {
+      const onExit = (code: number | null): void =>
+        reject(
+          new Error(`seed ${seed}${mutant === undefined ? '' : ` of ${mutant}`} ended its process with code ${code}`),
+        );
+      child.once('exit', onExit);
+      child.once('message', (response: SeedResult) => {
+        child.off('exit', onExit);
+        resolve(response);
       });
-      let running: number | undefined;
-      const feed = (): void => {
-        if (!goesOn || next >= end) {
-          running = undefined;
-          child.kill();
-          resolve();
-          return;
-        }
-        running = next++;
-        const twice = options.checkEvery > 0 && running % options.checkEvery === 0;
-        const request: WorkerRequest = { seed: running, mode: options.mode, twice };
-        child.send(request);
-      };
-      child.on('message', (answer: SeedResult) => {
-        try {
-          if (options.mutant !== undefined) assertNotStale(options.mutant, answer.seed, answer.failure);
-        } catch (error) {
-          goesOn = false;
-          reject(error);
-          feed();
-          return;
-        }
-        if (!options.onResult(answer)) goesOn = false;
-        feed();
-      });
-      child.on('exit', (code) => {
-        if (running !== undefined) reject(new Error(`seed ${running} ended its process with code ${code}`));
-      });
-      feed();
+      child.send(request, (error) => error && reject(error));
     });
-  return Promise.all(Array.from({ length: options.jobs }, job)).then(() => {});
+    if (mutant !== undefined) assertNotStale(mutant, seed, result.failure);
+    return result;
+  };
+
+  async stop(): Promise<void> {
+    if (this.child.kill()) await once(this.child, 'exit');
+  }
+}
+
+/** Calls `job` for each of `count` workers. The first error stops them all. */
+export async function withWorkers(count: number, job: (worker: SeedWorker) => Promise<void>): Promise<void> {
+  const workers = Array.from({ length: count }, () => new SeedWorker());
+  try {
+    await Promise.all(workers.map(job));
+  } finally {
+    await Promise.all(workers.map((worker) => worker.stop()));
+  }
+}
+
+export function runPool({ from, seeds, jobs, mode, mutant, checkEvery, onResult }: PoolOptions): Promise<void> {
+  let next = from;
+  let goesOn = true;
+  return withWorkers(jobs, async ({ run }) => {
+    while (goesOn && next < from + seeds) {
+      const seed = next++;
+      if (!onResult(await run({ seed, mode, mutant, repeat: seed % checkEvery === 0 ? 'always' : 'on failure' })))
+        goesOn = false;
+    }
+  });
 }

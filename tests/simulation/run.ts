@@ -7,6 +7,10 @@ import type { WatchLoad } from './watch-load.js';
 
 export type RunOptions = {
   readonly kinds?: readonly FaultKind[];
+  /** Draws the maximum number of faults, from all of `kinds` instead of a random subset. */
+  readonly isDense?: boolean;
+  /** Keeps the seed's settings and faults, and varies what is drawn during the run, such as latencies. The default is 0. */
+  readonly variant?: number;
   /** Replaces the faults that the seed would draw. */
   readonly faults?: readonly Fault[];
   /** Gives each node an in-process client that dies with it, like the one behind the public API. */

@@ -62,7 +62,7 @@ export function simulationSample(flags: readonly string[], sample: Sample<SeedRe
   const { mode } = parseOptions(flags);
   return sampleOf(sample, async (t, seed, twice) => {
     const command = ['npm run sim --', ...flags, '--seed', seed].join(' ');
-    const result = await checkSeed(seed, mode, twice).catch((error: unknown) => {
+    const result = await checkSeed(seed, mode, twice ? 'always' : 'on failure').catch((error: unknown) => {
       throw new Error(command, { cause: error });
     });
     t.is(result.failure, undefined, command);

@@ -134,7 +134,10 @@ export class SimCluster {
           : ({ type: 'join', zone: 'z', weight: 1 } as const),
       watchLog: (id: NodeId, wal: Parameters<ClusterChecks['watchLog']>[1]) => this.truth.watchLog(id, wal),
       onWiped: (id: NodeId) => this.truth.onWiped(id),
-      onMapSaved: (saved: ClusterMap) => this.onMapSaved(saved),
+      onMapSaved: (id: NodeId, saved: ClusterMap) => {
+        this.truth.onMapSaved(id, saved);
+        this.onMapSaved(saved);
+      },
       gossip: options.gossip ?? {},
     };
     const { network, checks } = this;

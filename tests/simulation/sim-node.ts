@@ -82,7 +82,7 @@ export type ManagedParts = {
   /** Called when the node's machine is wiped. */
   readonly onWiped: (node: NodeId) => void;
   /** Called when a node has saved this map durably. */
-  readonly onMapSaved: (map: ClusterMap) => void;
+  readonly onMapSaved: (id: NodeId, map: ClusterMap) => void;
 };
 
 /** The process information that a node reports. It is fixed, to keep runs deterministic. */
@@ -260,7 +260,7 @@ export class SimNode {
     notebook.saveMap = async (bytes) => {
       await saveMap(bytes);
       this.lastMap = decodeSavedMap(bytes);
-      this.parts.managed?.onMapSaved(this.lastMap);
+      this.parts.managed?.onMapSaved(this.id, this.lastMap);
     };
     const { directoryLevel } = this.machine;
     const parts = {
@@ -364,7 +364,7 @@ export class SimNode {
     const all = { ...options, origin: managed.originOf(this.id), gossip: managed.gossip };
     const beginning = await beginningOf(parts, all);
     // A save may be durable although the incarnation that started it never saw it complete.
-    managed.onMapSaved(beginning.map);
+    managed.onMapSaved(this.id, beginning.map);
     if (life.isDead) return undefined;
     const diskUsage = (): Promise<DiskUsage> => Promise.resolve({ freeBytes: null, usedBytes: null });
     const restart = (): void => void this.restart().catch((error: unknown) => this.parts.world.fail(error));

@@ -27,6 +27,7 @@ import { LeaderlessLoad } from './leaderless-load.js';
 import { LeaderlessWatchers } from './leaderless-watchers.js';
 import { Life } from './life.js';
 import { Network } from './network.js';
+import { ReadIndexProbe } from './read-index-probe.js';
 import { retention, trimming } from './retention.js';
 import type { RunOptions, RunResult } from './run.js';
 import { ServingWatches } from './serving-watches.js';
@@ -55,6 +56,7 @@ class Simulation {
   private readonly world: World;
   private readonly network: Network;
   private readonly checks: Checks;
+  private readonly probe: ReadIndexProbe;
   private readonly nodes: readonly SimNode[];
   private readonly workloads: Workload[] = [];
   /** The in-process workload of each node incarnation. */
@@ -78,16 +80,19 @@ class Simulation {
     const world = new World(seed);
     this.world = world;
     this.network = new Network(world);
+    this.network.replaysSnapshots = true;
     this.checks = new Checks(
       (value) => world.note(value),
       (node, shardId, term) => {
         checkLeases(this.nodes, node, shardId, term);
         this.injection.onElection(node);
+        this.probe.onElection(shardId);
       },
     );
     const replication = world.chance(0.8) ? 3 : 5;
     const isLeaderless = options.isLeaderless === true;
     const ids = Array.from({ length: isLeaderless ? 5 : replication }, (_, at) => nodeId(`n${at + 1}`));
+    this.probe = new ReadIndexProbe(this.network, this.checks, ids);
     const hasTransactions = options.hasTransactions === true;
     const shards = world.pick(hasTransactions ? [2, 2, 3, 4] : [1, 1, 2, 3]);
     const buckets = isLeaderless ? drawBuckets(world) : [];
@@ -221,15 +226,17 @@ class Simulation {
       onLost: (node) => void this.lost.add(node),
       changeMembership: (fault) => this.changeMembership(fault),
     });
-    const kinds = options.kinds ?? faultKinds;
+    const { kinds = faultKinds, isDense = false } = options;
     const drawn = drawFaults(world, {
       untilMs: this.faultsEndMs,
-      most: world.pick([2, 6, 16]),
+      most: isDense ? 16 : world.pick([2, 6, 16]),
+      isDense,
       nodes: ids.length,
       // Swarm testing: a few kinds of fault often find bugs that many kinds hide.
-      kinds: world.chance(0.5) ? kinds : kinds.filter(() => world.chance(0.3)),
+      kinds: isDense || world.chance(0.5) ? kinds : kinds.filter(() => world.chance(0.3)),
     });
     this.faults = options.faults ?? drawn;
+    world.vary(options.variant);
     world.afterEvent = (process) => this.afterEvent(process);
   }
 

@@ -30,7 +30,7 @@ export function splitOrderOf({ kind, strength }: Fault, { shards }: ClusterMap):
 export function withSplits(
   world: World,
   others: readonly Fault[],
-  plan: Pick<FaultPlan, 'untilMs' | 'nodes'>,
+  plan: Pick<FaultPlan, 'untilMs' | 'nodes' | 'isDense'>,
 ): readonly Fault[] {
   const nearMs = (): number => world.pick(others).atMs + world.pick([-60, -20, 0, 30, 300]) + world.between(-15, 15);
   const splits = drawFaults(world, { ...plan, most: 6, kinds: splitKinds }).map((split) =>

@@ -69,5 +69,3 @@ export const splitMutants = {
   'split-while-moving': splitWhileMoving,
   'lock-not-copied': lockNotCopied,
 } as const;
-
-export const isSplitMutant = (name: string): boolean => Object.hasOwn(splitMutants, name);

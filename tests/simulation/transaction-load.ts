@@ -122,8 +122,10 @@ export class TransactionLoad {
     const { submit } = parts;
     parts.submit = async (operation, timeoutMs) => {
       // Delay some decisions until other clients have aborted the transaction.
-      const isDecision = decodeStep(operation.value).kind === StepKind.Decide;
-      if (isDecision && this.between(0, 19) === 0) await pause(clock, this.between(400, 900));
+      const { kind } = decodeStep(operation.value);
+      if (kind === StepKind.Decide && this.between(0, 19) === 0) await pause(clock, this.between(400, 900));
+      // Leave some keys of committed transactions locked for long enough that reads and splits meet them.
+      if (kind === StepKind.Finish && this.between(0, 9) === 0) await pause(clock, this.between(50, 400));
       if (operation.maxOldValueBytes === 0 || this.between(0, 9) > 0) return submit(operation, timeoutMs);
       const clientId = Buffer.from(`${name}-${++this.copies}`.padEnd(8).slice(-8));
       const named = operation.clientId.length > 0 ? operation : { ...operation, clientId, sequence: 1 };
@@ -166,8 +168,9 @@ export class TransactionLoad {
   }
 
   private async step(client: RingraftClient): Promise<void> {
-    const kind = this.between(0, 13);
-    if (kind > 9) await this.members.step(client);
+    const kind = this.between(0, 15);
+    if (kind > 13) await this.readJournals(client);
+    else if (kind > 9) await this.members.step(client, this.client);
     else if (kind < 4) await this.transfer(client, this.newTransfer());
     else if (kind < 6) await this.askAgain(client);
     else if (kind < 8) await this.payIn(client);
@@ -179,6 +182,19 @@ export class TransactionLoad {
     // Recent transfers may still be in flight.
     const asked = this.between(0, 1) === 0 ? known : known.slice(-2);
     if (asked.length > 0) await this.transfer(client, this.pick(asked));
+  }
+
+  /** Plain reads must show a transfer in both journals once it was acknowledged, or shown in one of them. */
+  private async readJournals(client: RingraftClient): Promise<void> {
+    for (const transfer of this.ledger.transfers.slice(-2)) {
+      const { do: operations = [] } = this.ledger.requestFor(transfer);
+      let isCommitted = transfer.state === 'done';
+      for (const { key } of operations.filter(({ op }) => op === 'append')) {
+        const journal = text((await client.get(bank, key, { consistency: 'linearizable' }))?.value);
+        if (journal.split(' ').includes(transfer.name)) isCommitted = true;
+        else if (isCommitted) this.judgeThat('read', `${transfer.name} is committed, but missing in ${key}`);
+      }
+    }
   }
 
   private newTransfer(): Transfer {

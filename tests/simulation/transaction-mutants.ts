@@ -113,6 +113,3 @@ export const transactionMutants = {
   'barrier-of-another-term': barrierOfAnotherTerm,
   'finish-during-hold': finishDuringHold,
 } as const;
-
-/** Whether only transactions expose the mutant. */
-export const isTransactionMutant = (name: string): boolean => name in transactionMutants;

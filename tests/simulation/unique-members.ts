@@ -38,19 +38,29 @@ export class UniqueMembers {
     return this.hasBegun;
   }
 
-  async step(client: RingraftClient): Promise<void> {
+  /** `rival` is a client that never crashes. */
+  async step(client: RingraftClient, rival = client): Promise<void> {
     if (!this.isKept) return;
     const { name } = this.parts.bucket;
     const kind = this.between(0, 9);
     if (kind < 2) await this.look(client);
     else if (kind < 4) await client.delete(name, this.pick(keys));
+    else if (kind < 6) await this.race(client, rival);
     else await this.put(client);
   }
 
-  private async put(client: RingraftClient): Promise<void> {
+  /** Two clients claim a free email at once, so that neither finds it taken when it looks it up. */
+  private async race(client: RingraftClient, rival: RingraftClient): Promise<void> {
+    const email = `${++this.names}@x`;
+    const outcomes = await Promise.allSettled([this.put(client, email), this.put(rival, email)]);
+    for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
+    await this.look(client);
+  }
+
+  private async put(client: RingraftClient, email = this.pick(emails)): Promise<void> {
     const time = this.between(0, 4) === 0 ? { ttlMs: this.between(10, 500) } : {};
     const named = this.between(0, 2) === 0 ? { requestId: `member ${++this.names}` } : {};
-    const value = JSON.stringify({ email: this.pick(emails), at: this.between(0, 9) });
+    const value = JSON.stringify({ email, at: this.between(0, 9) });
     try {
       await client.put(this.parts.bucket.name, this.pick(keys), value, { ...time, ...named });
       this.counts.written++;

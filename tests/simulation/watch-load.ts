@@ -344,10 +344,13 @@ export class WatchLoad {
   }
 
   private async write(client: RingraftClient): Promise<void> {
+    // One key changes its name after each delete, so that no later write hides a delete that a watcher has missed.
+    let singleUse = 'a3-0';
     while (this.isWriting) {
       await this.wait(this.between(1, 60));
-      const key = `${this.pick(['a', 'b'])}${this.between(1, 3)}`;
+      const key = this.pick(['a1', 'a2', 'b1', 'b2', 'b3', singleUse, singleUse]);
       const kind = this.between(0, 9);
+      if (kind >= 6 && key === singleUse) singleUse = `a3-${this.values}`;
       const done =
         kind < 6
           ? client.put(watchedBucket.name, key, this.newValue(), kind === 0 ? { ttlMs: this.between(20, 400) } : {})

@@ -64,16 +64,11 @@ function gapTakenForNothing(): void {
   };
 }
 
-/** The mutants of watches on leaderless buckets. */
-export const mergingWatchMutants = { 'gap-taken-for-nothing': gapTakenForNothing } as const;
-
 export const watchMutants = {
   'progress-before-events': progressBeforeEvents,
   'deletion-at-the-edge': deletionAtTheEdge,
   'token-from-the-scans-end': tokenFromTheScansEnd,
   'expiry-without-revision': expiryWithoutRevision,
   'ring-kept-over-snapshot': ringKeptOverSnapshot,
+  'gap-taken-for-nothing': gapTakenForNothing,
 } as const;
-
-export const isWatchMutant = (name: string): boolean =>
-  Object.hasOwn({ ...watchMutants, ...mergingWatchMutants }, name);

@@ -1,13 +1,17 @@
 /** A process that runs seeds for `pool.ts`: one request, one response. */
-import { checkSeed, type Mode } from './mode.js';
-import { applyMutant, type MutantName } from './mutants.js';
+import { checkSeed, type Mode, type Repeat, type SeedResult } from './mode.js';
+import type { MutantName } from './mutants.js';
+import { withMutant } from './with-mutant.js';
 
-export type WorkerRequest = { readonly seed: number; readonly mode: Mode; readonly twice: boolean };
+export type WorkerRequest = {
+  readonly seed: number;
+  readonly mode: Mode;
+  readonly mutant: MutantName | undefined;
+  readonly repeat: Repeat;
+};
 
-const mutant = process.argv[2] as MutantName | undefined;
-if (mutant !== undefined) applyMutant(mutant);
-
-process.on('message', ({ seed, mode, twice }: WorkerRequest) => {
-  void checkSeed(seed, mode, twice).then((result) => process.send?.(result));
+process.on('message', ({ seed, mode, mutant, repeat }: WorkerRequest) => {
+  const run = (): Promise<SeedResult> => checkSeed(seed, mode, repeat);
+  void (mutant === undefined ? run() : withMutant(mutant, run)).then((result) => process.send?.(result));
 });
 process.on('disconnect', () => process.exit(0));

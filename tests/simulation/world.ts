@@ -54,6 +54,11 @@ export class World {
     return seededRandom(this.random.nextU32());
   }
 
+  /** Skips `variant` random numbers, which changes every later draw. Call when the settings and faults are drawn. */
+  vary(variant = 0): void {
+    for (let skipped = 0; skipped < variant; skipped++) this.random.nextU32();
+  }
+
   /** Adds a value to the run's fingerprint. */
   note(value: number): void {
     this.digestState = Math.imul(this.digestState ^ (value >>> 0), 0x01000193) >>> 0;

@@ -14,7 +14,7 @@ import { LockLoad, lockRounds, underFaults } from '../../simulation/lock-load.js
 import { seedTimeoutMs } from '../../simulation/samples.js';
 import { Scenario } from '../../simulation/scenario.js';
 import { assertNotStale } from '../../simulation/stale-mutant.js';
-import { maxSeeds } from './mutant-search.js';
+import { maxSeeds } from './seed-limit.js';
 
 await initHash();
 

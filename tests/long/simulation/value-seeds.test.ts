@@ -5,7 +5,7 @@ import { seedTimeoutMs, valueSample } from '../../simulation/samples.js';
 import { assertNotStale } from '../../simulation/stale-mutant.js';
 import { valueMutants } from '../../simulation/value-mutants.js';
 import { noValueCounts, runValueSeed } from '../../simulation/value-simulation.js';
-import { maxSeeds } from './mutant-search.js';
+import { maxSeeds } from './seed-limit.js';
 
 const compression = await loadCompression();
 const counted = Object.keys(noValueCounts) as (keyof typeof noValueCounts)[];

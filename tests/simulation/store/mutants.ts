@@ -67,5 +67,3 @@ export const storeMutants = {
   'filter-is-prefix': filterIsPrefix,
   'scope-not-stored': scopeNotStored,
 } as const;
-
-export const isStoreMutant = (name: string): boolean => Object.hasOwn(storeMutants, name);

@@ -90,6 +90,7 @@ class StoreSimulation {
     this.faultsMs = world.pick([5000, 8000, 12_000]);
     const drawn = drawPlan(run, this.faultsMs, options.kinds ?? usualClusterKinds);
     this.faults = options.faults ?? drawn;
+    world.vary(options.variant);
     this.watchNodes();
   }
 

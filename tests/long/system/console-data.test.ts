@@ -10,7 +10,6 @@ import { startKvctlServer } from '../../support/kvctl-server.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { executablePath, launchBrowser } from './console-browser.js';
 
-const hangGuardMs = 900_000;
 const hangTimeoutMs = 60_000;
 const markup = '<img src=x onerror=alert(1)>';
 

@@ -15,7 +15,6 @@ import t from '#tap';
 import { executablePath, launchBrowser } from './console-browser.js';
 
 const kvctlPath = join(import.meta.dirname, '..', '..', '..', 'bin', 'kvctl.js');
-const hangGuardMs = 600_000;
 const hangTimeoutMs = 60_000;
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-console-'));

@@ -19,8 +19,14 @@ export type PoolOptions = {
   readonly onResult: (result: SeedResult) => boolean;
 };
 
-/** A run makes much short-lived garbage, and a larger young generation collects it less often. */
-const workerFlags = ['--enable-source-maps', '--min-semi-space-size=32', '--max-semi-space-size=32'];
+/** These save CPU time: a run makes much short-lived garbage, and each mutant makes V8 optimize code again. */
+const workerFlags = [
+  '--enable-source-maps',
+  '--min-semi-space-size=32',
+  '--max-semi-space-size=32',
+  '--no-turbo-inlining',
+  '--single-threaded-gc',
+];
 const workerPath = fileURLToPath(new URL('./worker.js', import.meta.url));
 
 /** A process that runs one seed at a time. */

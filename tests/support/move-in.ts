@@ -58,8 +58,8 @@ export async function historyOf(manager: JetStreamManager, name: string): Promis
   return lines;
 }
 
-export function startMoveIn(t: Test, cluster: TestCluster, args: readonly string[]) {
-  const all = [kvctlPath, ...cluster.target, '--timeout', '60s', '-o', 'json', 'move-in', ...args];
+export function startMoveIn(t: Test, cluster: TestCluster, args: readonly string[], timeout = '60s') {
+  const all = [kvctlPath, ...cluster.target, '--timeout', timeout, '-o', 'json', 'move-in', ...args];
   const child = spawn(process.execPath, all, { stdio: ['ignore', 'pipe', 'pipe'] });
   t.teardown(() => child.kill('SIGKILL'));
   const printed = { stdout: '', stderr: '' };

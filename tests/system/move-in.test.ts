@@ -371,7 +371,8 @@ t.test("by default the source is on the cluster's own NATS, where it may restart
   const manager = await managerAt(t, { servers: beside.nats.url });
   const source = await createKv(manager, 'local', { history: 2 });
   await source.put('a', 'before');
-  const moving = startMoveIn(t, beside, ['local', '--follow']);
+  // A request that is lost in the restart is repeated only after the timeout.
+  const moving = startMoveIn(t, beside, ['local', '--follow'], '15s');
   await moving.untilPrinted('press Ctrl-C');
   await beside.nats.stop();
   await beside.nats.start();

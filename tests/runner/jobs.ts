@@ -104,14 +104,16 @@ export function suiteJob(name: string, paths: readonly string[]): Job {
   };
 }
 
+const largeAreas = ['client', 'node', 'storage', 'tools'];
+
 /**
- * The files of one directory of `tests`, or of `tests/unit`, form a suite. They run the same code, which is then
+ * The files of one directory of `tests`, or of a large one of `tests/unit`, form a suite. They run the same code, which is then
  * optimised only once, and a new file moves no other file to another suite.
  */
 function suiteOf(path: string): string {
   if (isLong(path)) return path;
   const [tier = '', area = ''] = relative('dist/tests', dirname(path)).split('/');
-  return tier === 'unit' ? join(tier, area) : tier;
+  return tier === 'unit' && largeAreas.includes(area) ? join(tier, area) : tier;
 }
 
 /** The largest suites come first, so that the run does not end with one busy core. */

@@ -39,7 +39,7 @@ async function untilWritten({ acknowledged }: Journal, count: number): Promise<v
   await until(`${count} more writes are acknowledged`, () => acknowledged.size >= wanted);
 }
 
-const cluster = await TestCluster.start();
+const cluster = await TestCluster.start({ shards: 3 });
 t.teardown(() => cluster.stop());
 const client = await cluster.client();
 

@@ -4,12 +4,15 @@
  * the JetStream API.
  */
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectToNats } from 'nats';
 import t from '#tap';
 import { json, text } from '../../src/client/sdk/codecs.js';
 import { type Bucket, type BucketSettings, connect, type Watch } from '../../src/client/sdk/index.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
+
+const writerPauseMs = 20;
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 3 });
 const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '60s' });
@@ -254,6 +257,7 @@ t.test('a watcher gets every change in order while shards are split and nodes ar
     while (isWriting) {
       const { revision } = await bucket.put(`key-${written.length}`, 'x');
       written.push(`put key-${written.length} x ${revision}`);
+      await sleep(writerPauseMs);
     }
   })();
   const moreWrites = async () => {

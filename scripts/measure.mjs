@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 // `npm run measure -- NAME [options]`: sets up what is missing, then runs one of the programs in tests/measure. They
 // take long and need a dedicated machine, so `npm test` omits them.
+import { availableParallelism } from 'node:os';
 import { bootstrap } from './bootstrap.mjs';
 
 const programs = {
@@ -41,5 +42,7 @@ if (!Object.hasOwn(programs, name ?? '')) {
   process[isAsked ? 'stdout' : 'stderr'].write(text);
   process.exit(isAsked ? 0 : 2);
 }
+// The test fixture would limit nats-server to one core.
+process.env.GOMAXPROCS ??= String(availableParallelism());
 await bootstrap({ natsServer: true });
 await import(`../dist/tests/measure/${name}.js`);

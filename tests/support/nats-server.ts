@@ -58,7 +58,7 @@ export async function startNatsServer(firstConfig = ''): Promise<NatsServer> {
     if (leafAddress !== undefined) listen = `listen: "${leafAddress}"`;
     mkdirSync(directory, { recursive: true });
     writeConfig();
-    // As in `kvctl up`: idle threads of the Go runtime would spin on every core.
+    // Idle threads of the Go runtime would spin on every core.
     const env = { GOMAXPROCS: '1', ...process.env };
     server = new TestProcess(findNatsBinary(), ['-a', '127.0.0.1', '-p', String(port), '-c', configPath], env);
     try {

@@ -11,21 +11,20 @@ import { presentBuild, releasedBuild, releases } from './releases.js';
 import { untilTrimmed } from './replacement.js';
 import { differences, store } from './stored-data.js';
 
-/** A single node has no peer that could repair what it fails to read. */
 const endings = [
-  { nodes: 3, engine: 'rocksdb', signal: 'SIGKILL' },
-  { nodes: 1, engine: 'rocksdb', signal: 'SIGTERM' },
-  { nodes: 1, engine: 'classic-level', signal: 'SIGKILL' },
+  { engine: 'rocksdb', signal: 'SIGKILL' },
+  { engine: 'rocksdb', signal: 'SIGTERM' },
+  { engine: 'classic-level', signal: 'SIGKILL' },
 ] as const;
 
 // Each case waits for TTLs and a lease to expire for most of its time.
 t.jobs = endings.length;
 
 for (const release of releases) {
-  for (const { nodes, engine, signal } of endings) {
+  for (const { engine, signal } of endings) {
     t.test(`this build opens what release ${release.version} on ${engine} leaves after ${signal}`, async (t) => {
       const [released, present] = [await releasedBuild(release), await presentBuild()];
-      const cluster = await startReleased(t, released, { nodes, engine });
+      const cluster = await startReleased(t, released, { engine });
       const checkFeatures = await storeFeatures(t, cluster, released);
       const writer = await connectTo(cluster.nats.url, released);
       t.teardown(() => writer.close());

@@ -44,6 +44,8 @@ export async function checkReleaseIsKeptOut(
   t.match(refused.log.join(''), 'has data format');
 
   const joining = cluster.joinNode('n4');
+  // It exits when it is refused, which is no crash.
+  void joining.exited;
   await until('the released node is told why it is not taken in', cluster, async () => {
     const said = joining.log.join('');
     return said.includes(`needs feature level ${newestFeatureLevel}`) ? undefined : said;

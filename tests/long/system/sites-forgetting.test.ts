@@ -33,6 +33,7 @@ async function deleteWhileAway(t: Test, splits: boolean): Promise<void> {
   t.teardown(() => link.close());
   const paris = await readyCluster(t, { shards: 2, nodes, kvd });
   const oslo = await readyCluster(t, { shards: 2, nodes: 1, kvd });
+  await Promise.all([paris.untilSettled(), oslo.untilSettled()]);
   link.leadTo(paris.nats.url);
   const [here, there] = [await paris.client(), await oslo.client()];
   await oslo.output('mirror', 'create', 's', '--from', link.url, '--merge', 'siblings');

@@ -95,7 +95,7 @@ export const backups: Feature = async (t, site) => {
   await writeStage(released, 2);
   const incremental = await takeBackup(released);
   t.equal(incremental.base, full.id, 'the release takes a full and an incremental backup');
-  async function checkChain(t: Test, present: Programs, target = present): Promise<void> {
+  async function checkChain(t: Test, present: Programs, target: Programs): Promise<void> {
     await writeStage(present, 5);
     t.equal((await takeBackup(present)).base, incremental.id, "today's backup builds on that of the release");
     t.strictSame(
@@ -104,8 +104,6 @@ export const backups: Feature = async (t, site) => {
       'and restores',
     );
   }
-  // The cases with one node only vary the engine and how it stops, on which the files of the release do not depend.
-  if (cluster.nodeIds.length === 1) return checkChain;
 
   const backedUp = await allContentsOf(released);
   const { versions } = (await released.client.history(historyBucket, 'theme')) ?? {};

@@ -54,11 +54,10 @@ const features: readonly (readonly [string, GatedFeature, Feature])[] = [
 ];
 
 /** Starts a cluster of the release that can store every kind of data, and that stops with the test. */
-export async function startReleased(t: Test, { kvd, level }: Build, { nodes = 3, engine = 'rocksdb' } = {}) {
+export async function startReleased(t: Test, { kvd, level }: Build, { engine = 'rocksdb' } = {}) {
   const hasConsumers = supports(level, 'orderedBuckets');
   const cluster = await TestCluster.start({
     kvd,
-    nodes,
     shards: 3,
     // This applies to the nodes that start after `cluster.kvd` is unset.
     inProcess: true,

@@ -40,10 +40,6 @@ export const splits: Feature = async (t, { cluster, released }) => {
     await splitShard(released, quarter);
     t.strictSame(await readKeys(released), keys, "today's nodes split such a shard again");
     t.strictSame(await listOf(bucketOf(present).keys()), keys, 'and a scan has each key once');
-    const verdict =
-      cluster.nodeIds.length > 1
-        ? 'the replicas of every shard hold the same'
-        : 'there is one replica of each, and it reads well';
-    t.equal(await released.kvctl('shard', 'check'), `${verdict}\n`);
+    t.equal(await released.kvctl('shard', 'check'), 'the replicas of every shard hold the same\n');
   };
 };

@@ -61,7 +61,7 @@ export const scanCases: LimitCases = {
   },
   'time of an API count or rank': {
     file: 'tests/unit/node/api/range-reads.test.ts',
-    title: 'a count ends 3 s after its time-out',
+    title: 'a count ends after 600 s',
   },
   'pages being read': {
     async run(p) {

@@ -20,7 +20,7 @@ async function readKeys(programs: Programs): Promise<readonly (string | undefine
   return (await bucketOf(programs).getMany(keys)).map((entry) => entry?.value);
 }
 
-export const splits: Feature = async (t, { cluster, released }) => {
+export const splits: Feature = async (t, { released }) => {
   await createBucket(released, 'spread');
   await bucketOf(released).putMany(keys.map((key) => [key, key]));
   const half = await splitShard(released, 1);

@@ -44,6 +44,23 @@ test('a count whose pages keep coming may outlast its timeout, as in release 0.2
   t.like(JSON.parse((await ask('kv.count.default', { timeoutMs: 500 })).body), { count: 100 });
 });
 
+test('a count ends after 600 s, and asks for no further page', async (t) => {
+  const { bus, client, clock, cluster } = await slowFixture();
+  await clock.until(
+    client.putMany(
+      'default',
+      Array.from({ length: 1200 }, (_, at) => [`more${at}`, 'v'] as const),
+    ),
+  );
+  bus.delayMs = ({ subject }) => (subject.includes('.scan.n') ? 500 : 0);
+  const beganMs = clock.nowMs();
+  const { payload } = await clock.until(bus.request('kv.count.default', Buffer.alloc(0)), 700_000);
+  t.deepEqual([codeIn(payload), Math.round((clock.nowMs() - beganMs) / 1000)], ['TIMEOUT', 600]);
+  const { scanRequests } = cluster;
+  await clock.advance(10_000);
+  t.is(cluster.scanRequests, scanRequests);
+});
+
 test('a queued count is dropped at its timeout', async (t) => {
   const { bus, ask, clock, service } = await slowFixture();
   const running = Array.from({ length: 4 }, () => bus.request('kv.count.default', Buffer.alloc(0)));

@@ -92,7 +92,10 @@ function branchesOf(
       read.warn(`line ${line.number} follows two empty lines, so it begins the else part`);
       return [[], first.lines];
     }
-    throw wrongLine(line, 'leave one empty line after the comparisons, or write a line `else` before the else part');
+    throw wrongLine(
+      line,
+      'to run this if a comparison fails, put a line `else` before it; to run it if all hold, leave one empty line',
+    );
   }
   const surplus = second !== undefined && second.emptyLinesBefore > 1 ? second : third;
   if (surplus === undefined) return [first.lines, second?.lines ?? []];

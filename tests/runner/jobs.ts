@@ -116,7 +116,7 @@ function suiteOf(path: string): string {
   return tier === 'unit' && largeAreas.includes(area) ? join(tier, area) : tier;
 }
 
-/** The largest suites come first, so that the run does not end with one busy core. */
+/** The simulations and then the largest suites come first, so that the run does not end with one busy core. */
 export function jobsFor(paths: readonly string[]): {
   readonly suites: readonly Job[];
   readonly systems: readonly Job[];
@@ -124,7 +124,9 @@ export function jobsFor(paths: readonly string[]): {
   const avaPaths = paths.filter((path) => !usesTap(path));
   const suites = [...new Set(avaPaths.map(suiteOf))]
     .map((name) => ({ name, files: avaPaths.filter((path) => suiteOf(path) === name) }))
-    .sort((a, b) => b.files.length - a.files.length)
+    .sort(
+      (a, b) => Number(b.name === 'simulation') - Number(a.name === 'simulation') || b.files.length - a.files.length,
+    )
     .map(({ name, files }) => suiteJob(name, files));
   return { suites, systems: paths.filter(usesTap).map(tapJob) };
 }

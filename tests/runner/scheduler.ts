@@ -3,7 +3,7 @@
  *
  * Invariants:
  * 1. One job runs for each core. Another starts only after a period in which the machine had idle time.
- * 2. At most three jobs run for each core, since the idle time of a container's host says nothing about its CPU quota.
+ * 2. At most two jobs run for each core, since the idle time of a container's host says nothing about its CPU quota.
  * 3. While jobs that mostly wait are queued, those that only compute get at most half of the cores.
  */
 import { availableParallelism, cpus } from 'node:os';
@@ -52,7 +52,7 @@ export function runAll<T>(
     };
     const watchIdleTime = (beforeMs = idleMs()) =>
       clock.after(periodMs, () => {
-        if (idleMs() - beforeMs >= minIdleCores * periodMs) startOne(3 * cores);
+        if (idleMs() - beforeMs >= minIdleCores * periodMs) startOne(2 * cores);
         timer = watchIdleTime();
       });
     let timer = watchIdleTime();

@@ -30,6 +30,6 @@ test('a busy machine runs one job for each core, of both kinds while there are b
   t.is(clock.armed, 0);
 });
 
-test('an idle machine runs three jobs for each core', async (t) => {
-  t.is(await start(2).runningAfter(), 'c1 w1 w2 w3 w4 c2');
+test('an idle machine runs two jobs for each core', async (t) => {
+  t.is(await start(2).runningAfter(), 'c1 w1 w2 w3');
 });

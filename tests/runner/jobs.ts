@@ -116,7 +116,10 @@ function suiteOf(path: string): string {
   return tier === 'unit' && largeAreas.includes(area) ? join(tier, area) : tier;
 }
 
-/** The simulations and then the largest suites come first, so that the run does not end with one busy core. */
+/** These suites take long for their number of files: one computes, and the other waits for real servers. */
+const firstSuites = ['simulation', 'conformance'];
+
+/** The longest suites come first, so that the run does not end with an idle core. */
 export function jobsFor(paths: readonly string[]): {
   readonly suites: readonly Job[];
   readonly systems: readonly Job[];
@@ -125,7 +128,8 @@ export function jobsFor(paths: readonly string[]): {
   const suites = [...new Set(avaPaths.map(suiteOf))]
     .map((name) => ({ name, files: avaPaths.filter((path) => suiteOf(path) === name) }))
     .sort(
-      (a, b) => Number(b.name === 'simulation') - Number(a.name === 'simulation') || b.files.length - a.files.length,
+      (a, b) =>
+        Number(firstSuites.includes(b.name)) - Number(firstSuites.includes(a.name)) || b.files.length - a.files.length,
     )
     .map(({ name, files }) => suiteJob(name, files));
   return { suites, systems: paths.filter(usesTap).map(tapJob) };

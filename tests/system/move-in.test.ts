@@ -124,7 +124,8 @@ t.test('a move goes on after a kill, a lost connection and a lost leader, while 
     stderr: /copying: revision [\d,]+ of [\d,]+, [\d,]+ behind, lag/,
   });
 
-  const resumed = startMoveIn(t, cluster, args);
+  // A request that is lost in the cut is repeated only after the timeout.
+  const resumed = startMoveIn(t, cluster, args, '15s');
   await resumed.untilPrinted('press Ctrl-C');
   link.cut();
   await resumed.untilPrinted('trying again');

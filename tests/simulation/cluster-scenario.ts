@@ -47,6 +47,8 @@ export class ClusterScenario {
   readonly lines: string[] = [];
   readonly client: ScenarioClient;
   readonly workloads: Workload[] = [];
+  private readonly options: SimClusterOptions;
+  private readonly otherClusters: SimCluster[] = [];
   private stamp = 0;
   private readonly marks: { readonly text: string; readonly action: (node: SimNode) => void }[] = [];
   private readonly changeMarks: {
@@ -75,11 +77,8 @@ export class ClusterScenario {
       cacheBytes: 100_000,
     };
     const options = { founders, spares, shards, replication, settings, ...rest };
-    this.cluster = new SimCluster(
-      world,
-      { ...options, management: { downAfterMs: 4000, ...management } },
-      (node, what, fields = {}) => this.trace(node, what, fields),
-    );
+    this.options = { ...options, management: { downAfterMs: 4000, ...management } };
+    this.cluster = new SimCluster(world, this.options, (...line) => this.trace(...line));
     this.cluster.onChange = (change, map) => {
       for (const mark of [...this.changeMarks]) {
         if (!mark.isIt(change, map)) continue;
@@ -87,14 +86,31 @@ export class ClusterScenario {
         world.at(0, mark.action);
       }
     };
+    this.client = this.newClient(1);
+  }
+
+  /** A client that is not connected yet. Only the history of `client` is checked. */
+  newClient(number: number): ScenarioClient {
     const nextStamp = (): number => this.stamp++;
-    const { network } = this.cluster;
-    this.client = new ScenarioClient({ world, network, name: 'c1', number: 1, timeoutMs: 20_000, nextStamp });
+    const { world, network } = this.cluster;
+    return new ScenarioClient({ world, network, name: `c${number}`, number, timeoutMs: 20_000, nextStamp });
+  }
+
+  /** Another cluster of the same name on the same network, with its own checkers. Its nodes are not started. */
+  addCluster(machinePrefix: string, options: Partial<SimClusterOptions> = {}): SimCluster {
+    const all = { ...this.options, ...options, machinePrefix, network: this.cluster.network };
+    const cluster = new SimCluster(this.world, all, (...line) => this.trace(...line));
+    this.otherClusters.push(cluster);
+    return cluster;
+  }
+
+  private get machines(): readonly SimNode[] {
+    return [this.cluster, ...this.otherClusters].flatMap(({ nodes, duplicates }) => [...nodes, ...duplicates]);
   }
 
   trace(name: string, what: string, fields: Readonly<Record<string, unknown>> = {}): void {
     this.lines.push(`${this.world.nowMs.toFixed(2).padStart(9)} ${name.padEnd(5)} ${what} ${JSON.stringify(fields)}`);
-    const node = this.cluster?.nodes.find(({ id }) => id === name);
+    const node = this.machines.find((one) => one.name === name);
     for (const mark of [...this.marks]) {
       if (!what.includes(mark.text) || node === undefined) continue;
       this.marks.splice(this.marks.indexOf(mark), 1);
@@ -220,7 +236,7 @@ export class ClusterScenario {
   /** Partitions these processes from all others. */
   isolate(side: readonly string[], noticedAfterMs = Number.POSITIVE_INFINITY): void {
     this.trace('fault', `${side} cut off`);
-    const others = ['c1', ...this.workloads.map((_, at) => `w${100 + at}`), ...this.cluster.nodes.map(({ id }) => id)];
+    const others = ['c1', ...this.workloads.map((_, at) => `w${100 + at}`), ...this.machines.map(({ name }) => name)];
     for (const one of side) {
       for (const other of others) {
         if (side.includes(other)) continue;

@@ -25,10 +25,10 @@ function copyOf<T>(value: T): T {
   return (value instanceof Map ? new Map(entries) : Object.fromEntries(entries)) as T;
 }
 
-/** Returns a function that restores the present contents of the collections, any number of times. */
-export function imageOf(collections: readonly Collection[]): () => void {
+/** Returns a function that writes the present contents of the collections into `targets`, any number of times. */
+export function imageOf(collections: readonly Collection[], targets = collections): () => void {
   const copies = copyOf(collections);
   return () => {
-    for (const [at, collection] of collections.entries()) refill(collection, copyOf(copies[at] as Collection));
+    for (const [at, collection] of targets.entries()) refill(collection, copyOf(copies[at] as Collection));
   };
 }

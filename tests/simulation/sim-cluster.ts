@@ -56,6 +56,8 @@ export type SimClusterOptions = {
   readonly network?: Network;
   /** Node ids are this letter and a number. Default: `n`. */
   readonly letter?: string;
+  /** Precedes each node id in the name of its machine, for a second cluster on one network. */
+  readonly machinePrefix?: string;
   readonly onStore?: NodeParts['onStore'];
   /** Buckets in addition to the default one. */
   readonly buckets?: readonly ({ readonly name: string; readonly id: number } & RequestedBucketSettings)[];
@@ -81,8 +83,11 @@ export class SimCluster {
   readonly network: Network;
   readonly checks: Checks;
   readonly truth: ClusterChecks;
-  readonly founders: readonly SimNode[];
-  readonly spares: readonly SimNode[];
+  readonly founders: SimNode[];
+  readonly spares: SimNode[];
+  /** Further machines that use the id of a node. They are checked like nodes, but are no members. */
+  readonly duplicates: SimNode[] = [];
+  private readonly nodeParts: NodeParts;
   readonly founding: ClusterMap;
   /** The permanently dead nodes. */
   readonly dead = new Set<SimNode>();
@@ -112,7 +117,7 @@ export class SimCluster {
     };
     this.truth = new ClusterChecks(this.checks, onChange, (id) => {
       const { highestLevel, machine } = this.node(id);
-      return Math.min(highestLevel, machine.directoryLevel.current);
+      return Math.min(highestLevel, machine.markedLevel);
     });
     const ids = Array.from({ length: options.founders + options.spares }, (_, at) =>
       nodeId(`${options.letter ?? 'n'}${at + 1}`),
@@ -143,17 +148,38 @@ export class SimCluster {
     const { network, checks } = this;
     const { settings, onServing = () => {}, onStore = () => {} } = options;
     checks.maySplit = true;
-    const parts: NodeParts = { world, network, checks, map, settings, trace, managed, onServing, onStore };
-    const nodes = ids.map((id) => new SimNode(id, parts));
+    this.nodeParts = { world, network, checks, map, settings, trace, managed, onServing, onStore };
+    const nodes = ids.map((id) => new SimNode(id, this.nodeParts, `${options.machinePrefix ?? ''}${id}`));
     this.founders = nodes.slice(0, options.founders);
     this.spares = nodes.slice(options.founders);
-    world.afterEvent = (process) => this.observe(process);
+    const { afterEvent } = world;
+    world.afterEvent = (process) => {
+      afterEvent(process);
+      this.observe(process);
+    };
+  }
+
+  /** Adds a stopped machine with the id of `node`. Its disk is empty, or a copy of the node's present disk. */
+  duplicate(node: SimNode, disk: 'empty' | 'cloned'): SimNode {
+    const duplicate = new SimNode(node.id, this.nodeParts, `${node.name}-${this.duplicates.length + 2}`);
+    if (disk === 'cloned') node.machine.image(duplicate.machine)();
+    this.duplicates.push(duplicate);
+    return duplicate;
+  }
+
+  /** Makes the duplicate the member, and the former member a duplicate. Call it before a legitimate takeover. */
+  replaceWith(duplicate: SimNode): void {
+    const former = this.node(duplicate.id);
+    const list = this.founders.includes(former) ? this.founders : this.spares;
+    list[list.indexOf(former)] = duplicate;
+    this.duplicates[this.duplicates.indexOf(duplicate)] = former;
   }
 
   /** Checks the node that has just run, if it is one of this cluster. */
-  observe(process: string | undefined): void {
+  private observe(process: string | undefined): void {
     if (process === undefined) return;
-    const node = this.nodes.find(({ id }) => id === process);
+    const isRunning = ({ name }: SimNode): boolean => name === process;
+    const node = this.founders.find(isRunning) ?? this.spares.find(isRunning) ?? this.duplicates.find(isRunning);
     if (node?.host === undefined) return;
     this.checks.observe(process, node.host);
     this.truth.observe(process, node.host);
@@ -234,7 +260,7 @@ export class SimCluster {
   /** Stops all nodes permanently. */
   destroy(): void {
     this.isDestroyed = true;
-    for (const node of this.nodes) this.kill(node, true);
+    for (const node of [...this.nodes, ...this.duplicates]) this.kill(node, true);
   }
 
   revive(node: SimNode): void {

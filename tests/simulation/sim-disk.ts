@@ -67,7 +67,8 @@ export class Machine {
   readonly engine: MemoryEngine;
   readonly values: ValueDisk;
   private staged = new Map<string, Buffer>();
-  private markedLevel = firstFeatureLevel;
+  /** The content of `identity.json`. */
+  private identity: string | undefined;
   private stagingNumber = 0;
   private life: Life | undefined;
   private unsyncedBatches = 0;
@@ -89,23 +90,25 @@ export class Machine {
     this.values.inodes.clear();
     this.lastWrite = undefined;
     this.staged.clear();
-    this.markedLevel = firstFeatureLevel;
+    this.identity = undefined;
     for (const [key] of this.engine.dump()) this.forget(key);
   }
 
-  /** Takes an image of the disk. Returns a function that restores it; call that while no process runs. */
-  image(): () => void {
-    const { markedLevel, engine } = this;
-    const putFilesBack = imageOf([this.inodes, this.values.inodes, this.staged]);
+  /** Takes an image of the disk. Returns a function that writes it to `target`; call that while no process runs there. */
+  image(target: Machine = this): () => void {
+    const { identity, stagingNumber, engine } = this;
+    const filesOf = ({ inodes, values, staged }: Machine) => [inodes, values.inodes, staged];
+    const putFilesBack = imageOf(filesOf(this), filesOf(target));
     const pairs = engine.dump();
     return () => {
-      this.wipe();
+      target.wipe();
       putFilesBack();
-      this.markedLevel = markedLevel;
-      const batch = engine.batch();
+      target.identity = identity;
+      target.stagingNumber = Math.max(target.stagingNumber, stagingNumber);
+      const batch = target.engine.batch();
       for (const [key, value] of pairs) batch.put(key, value);
       batch.write(true, () => {});
-      this.crash(true);
+      target.crash(true);
     };
   }
 
@@ -126,7 +129,22 @@ export class Machine {
     return { sizeBytes: diskBytes, freeBytes: isFull ? leftOfFull : diskBytes };
   }
 
-  /** The level in `identity.json`, which is replaced atomically. */
+  /** `identity.json`, which is replaced atomically. */
+  get identityFile() {
+    return {
+      read: (): Promise<string | undefined> => Promise.resolve(this.identity),
+      write: async (text: string): Promise<void> => {
+        await this.soon();
+        this.identity = text;
+      },
+    };
+  }
+
+  /** The level in `identity.json`. */
+  get markedLevel(): number {
+    return JSON.parse(this.identity ?? '{}').formatVersion ?? firstFeatureLevel;
+  }
+
   get directoryLevel(): DirectoryLevel {
     const machine = this;
     return {
@@ -136,7 +154,7 @@ export class Machine {
       raise: async (level) => {
         if (level <= machine.markedLevel) return;
         await machine.soon();
-        machine.markedLevel = Math.max(machine.markedLevel, level);
+        machine.identity = JSON.stringify({ formatVersion: Math.max(machine.markedLevel, level) });
       },
     };
   }

@@ -117,7 +117,7 @@ export class SimNode {
   private engine: WaitingEngine | undefined;
   private wal: Wal | undefined;
   private isStopping = false;
-  /** The reason that the node gave for refusing to start. */
+  /** The reason that the node gave for refusing to start, or for its exit. */
   refusal: string | undefined;
   /** The last map that the node saved. */
   lastMap: ClusterMap | undefined;
@@ -130,10 +130,14 @@ export class SimNode {
   expectsOlderDisks = false;
   /** The highest feature level of the installed version, which the next incarnation runs. */
   highestLevel = newestFeatureLevel;
+  /** Whether the node may exit with this error, at its start or later. It then stays down. */
+  mayExitWith: (error: unknown) => boolean = () => false;
 
   constructor(
     readonly id: NodeId,
     private readonly parts: NodeParts,
+    /** The machine's name on the network and in the trace. It differs from `id` where two machines have one node id. */
+    public name: string = id,
   ) {
     this.machine = new Machine(parts.world);
   }
@@ -167,10 +171,10 @@ export class SimNode {
     if (this.isUp || this.isRetired) return;
     const { world, network } = this.parts;
     this.starts++;
-    const life = new Life(this.id, world, this.clockFault);
+    const life = new Life(this.name, world, this.clockFault);
     this.life = life;
     this.machine.boot(life);
-    this.endpoint = network.connect(this.id, life);
+    this.endpoint = network.connect(this.name, life);
     this.refusal = undefined;
     life.schedule(1, () => void this.run(life, this.endpoint as Endpoint).catch((error) => this.refused(life, error)));
   }
@@ -178,7 +182,7 @@ export class SimNode {
   private refused(life: Life, error: unknown): void {
     if (life.isDead) return;
     this.trace('refused to start', { error: messageOf(error) });
-    if (this.wasTooOld(error) || this.wasLost(error)) return;
+    if (this.wasTooOld(error) || this.exitsWith(error)) return;
     if (isInjected(error)) {
       // The operator tries again.
       this.refusal = messageOf(error);
@@ -198,10 +202,11 @@ export class SimNode {
     return true;
   }
 
-  /** Whether a forced recovery has excluded the node. */
-  private wasLost(error: unknown): boolean {
-    if (!this.mayBeLost || !isRingraftError(error, 'CONFIG') || !error.message.includes('was recovered without'))
-      return false;
+  /** Keeps the node down if a forced recovery has excluded it, or if the test expects this error. */
+  private exitsWith(error: unknown): boolean {
+    const isExcluded = isRingraftError(error, 'CONFIG') && error.message.includes('was recovered without');
+    if (!(this.mayBeLost && isExcluded) && !this.mayExitWith(error)) return false;
+    this.refusal = messageOf(error);
     this.isRetired = true;
     this.crash(false);
     return true;
@@ -406,7 +411,7 @@ export class SimNode {
   private onFatal(life: Life, error: unknown): void {
     if (life.isDead) return;
     this.trace('fatal', { error: messageOf(error) });
-    if (this.wasTooOld(error)) return;
+    if (this.wasTooOld(error) || this.exitsWith(error)) return;
     // A stopping node does not wait for free space.
     const isExpected = isInjected(error) || (this.isStopping && isRingraftError(error, 'DISK_FULL'));
     if (error instanceof AssertionError || !isExpected) this.parts.world.fail(error);
@@ -439,7 +444,7 @@ export class SimNode {
   }
 
   private trace(what: string, fields: Readonly<Record<string, unknown>> = {}): void {
-    this.parts.trace(this.id, what, fields);
+    this.parts.trace(this.name, what, fields);
   }
 
   private logger(): Logger {

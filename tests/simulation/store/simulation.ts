@@ -130,15 +130,11 @@ class StoreSimulation {
   /** Starts the checks that run continuously. */
   private watchNodes(): void {
     const { world, sites } = this;
-    const observe = (process: string | undefined): void => {
-      for (const { cluster } of sites) cluster.observe(process);
-    };
     const look = (): void => {
       for (const { eras, cluster } of sites) eras.settle(cluster);
       this.workloads.leases.look();
       world.at(lookEveryMs, look);
     };
-    world.afterEvent = observe;
     look();
     let turn = 0;
     const reload = (): void => {

@@ -135,7 +135,6 @@ export class Site {
 
   private found(oldLevel: number | undefined): void {
     const { world, trace, settings } = this.parts;
-    const { afterEvent } = world;
     const founders = world.pick([3, 3, 4]);
     const cluster = new SimCluster(
       world,
@@ -149,8 +148,6 @@ export class Site {
       },
       trace,
     );
-    // The simulation observes the clusters of all sites.
-    world.afterEvent = afterEvent;
     this.cluster = cluster;
     cluster.onChange = (change) => this.onMap(change);
     this.orders = new ClusterOrders({

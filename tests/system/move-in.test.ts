@@ -190,6 +190,20 @@ t.test('a purge of one key makes the reader skip no message of another', async (
   t.same(sequences, [2, 4, 5]);
 });
 
+t.test('a read of a deleted stream fails without waiting for its timeout', async (t) => {
+  await (await createKv(there, 'deleted')).put('a', 'x');
+  const address = { bucket: 'deleted', domain: undefined };
+  const stream = await openJetStreamStream({ servers: [url], name: 'test' }, address, 24 * 3_600_000);
+  t.teardown(() => stream.close());
+  await stream.read(0, 50);
+  await there.streams.delete('KV_deleted');
+  let failure: unknown;
+  stream.read(1, 50).catch((error: unknown) => {
+    failure = error;
+  });
+  t.match(await until('the read fails', () => failure), { code: 'NOT_FOUND' });
+});
+
 t.test('the comparison names every kind of difference, and drops nothing that the source has', async (t) => {
   const source = await createKv(there, 'differs', { history: 5 });
   await there.streams.update('KV_differs', { deny_delete: false });

@@ -8,7 +8,7 @@
  *    that old, the stream is asked about every sequence range that the consumer has skipped.
  * 2. Every consumer reads the stream that the first `info` described, not a later one of the same name.
  */
-import { isRingraftError, RingraftError } from '../../base/index.js';
+import { isRingraftError, RingraftError, systemClock } from '../../base/index.js';
 import type { Bus, BusHeaders, BusMessage } from './bus.js';
 import { deliveryOf, JetStreamRequests, nanosPerMs } from './jetstream-requests.js';
 import { connectNats } from './nats-bus.js';
@@ -184,7 +184,8 @@ class Stream {
       count === batch || deliveryOf(message) === undefined;
     const subject = `CONSUMER.MSG.NEXT.${this.name}.${name}`;
     const messages: StreamMessage[] = [];
-    for (const message of await this.requests.gather(subject, request, waitMs + this.timeoutMs, isLast, quietMs)) {
+    const pulling = this.requests.gather(subject, request, waitMs + this.timeoutMs, isLast, quietMs);
+    for (const message of await pulling.finally(this.abandonIfGone(consumer, waitMs + quietMs))) {
       const delivery = deliveryOf(message);
       if (delivery?.sequence !== consumer.deliveries + 1) break;
       consumer.deliveries++;
@@ -193,6 +194,24 @@ class Stream {
       messages.push({ sequence, storedAtMs, subject, payload, headers: hasBadHeaders ? undefined : headers });
     }
     return messages;
+  }
+
+  /**
+   * nats-server 2.9 does not respond to a pull for a consumer that no longer exists, so an overdue pull is abandoned unless
+   * the server confirms its consumer. Returns a function that cancels the check.
+   */
+  private abandonIfGone({ name }: Consumer, afterMs: number): () => void {
+    let isCancelled = false;
+    const timer = systemClock.after(afterMs, () => {
+      this.call(`CONSUMER.INFO.${this.name}.${name}`).catch((error: unknown) => {
+        // On a slow link, the response may wait behind the page.
+        if (!isCancelled && !isRingraftError(error, 'TIMEOUT')) this.requests.abandon();
+      });
+    });
+    return () => {
+      isCancelled = true;
+      timer.cancel();
+    };
   }
 
   /** The last sequence that the consumer has delivered or found removed. Undefined if it is gone, or a delivery was lost. */

@@ -1,17 +1,14 @@
 /** Measures the time that a test file takes in a process that it shares with others. */
-import { existsSync, readFileSync } from 'node:fs';
+import { statOf } from '../../src/tools/local-cluster/process-facts.js';
 
 export type Usage = { durationMs: number; cpuMs: number };
 
-const statPath = '/proc/self/stat';
 const tickMs = 10;
 
 /** The CPU time of the child processes that have ended: `cutime` and `cstime` in proc(5). Only Linux reports it. */
 function childCpuMs(): number {
-  if (!existsSync(statPath)) return 0;
-  const stat = readFileSync(statPath, 'utf8');
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return (Number(fields[13]) + Number(fields[14])) * tickMs;
+  const [userTicks = 0, systemTicks = 0] = statOf(process.pid).slice(13, 15).map(Number);
+  return (userTicks + systemTicks) * tickMs;
 }
 
 let counted: Usage = { durationMs: 0, cpuMs: 0 };

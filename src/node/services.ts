@@ -141,6 +141,12 @@ function startApis(context: Context, watches: Watches) {
   const { responder } = service;
   host.counting.push(service.ranges, responder.refusals, responder);
   const { maxBytes } = admission?.limits ?? usualLimits;
+  const leaf = servesJetStream(config) ? connectLeaf?.() : undefined;
+  host.statusSources.push({
+    get status() {
+      return leaf?.problem === undefined ? {} : { leafProblem: leaf.problem };
+    },
+  });
   const jetStream = servesJetStream(config)
     ? startJetStream(bus, client, {
         domain,
@@ -148,7 +154,7 @@ function startApis(context: Context, watches: Watches) {
         managesBuckets,
         responder,
         logger,
-        delivery: { leaf: connectLeaf?.(), watches, clock, cluster, maxBytes },
+        delivery: { leaf, watches, clock, cluster, maxBytes },
       })
     : undefined;
   const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];

@@ -5,6 +5,7 @@
  * A follower learns of a commit from the next append or heartbeat, not from a separate message. With the default timing
  * that is at most 100 ms later, or 135 ms in a frequently written group. No guarantee depends on this delay.
  */
+import { CatchUp } from './catch-up.js';
 import { holdMarginMs } from './election-timer.js';
 import { quorumReached } from './quorum.js';
 import type { ReplicaView } from './replica-view.js';
@@ -38,6 +39,8 @@ export class Heartbeats {
   private lastIndexAtBeat = 0;
   /** When the next heartbeat with staleness information (`RoundFacts`) is due. */
   private factsDueMs = Number.NEGATIVE_INFINITY;
+  /** On a follower: its progress against the commit indexes of the heartbeats. */
+  readonly catchUp = new CatchUp();
 
   constructor(private readonly replica: ReplicaView) {}
 
@@ -179,6 +182,7 @@ export class Heartbeats {
     if (leaderCommitIndex > 0) {
       const facts = { round, answeredRound, confirmedRound, leaderCommitIndex };
       freshness.onHeartbeat(standing.currentTerm, facts, clock.nowMs, log.applied);
+      this.catchUp.onHeartbeat(leaderCommitIndex, log.applied, clock.nowMs);
     }
     if (message.quiesce === true && log.committed === log.lastIndex) quiet.begin();
     outbox.send({

@@ -13,6 +13,7 @@
  */
 import type { Random, ReplicaId } from '../base/index.js';
 import { receive } from './inbox.js';
+import { type FollowerLag, lagBytesOf } from './lag.js';
 import type { TransferAnswer } from './leader-transfer.js';
 import type { Progress } from './progress.js';
 import type { ConfigurationRefusal, ProposalRefusal, Proposed } from './proposals.js';
@@ -439,6 +440,17 @@ export class Raft {
    */
   hearsQuorum(nodeSilenceMs: (replica: ReplicaId) => number): boolean {
     return this.replica.followers.hearsQuorum(nodeSilenceMs);
+  }
+
+  /** On the leader: how far another member is behind. */
+  lagOf(replica: ReplicaId): FollowerLag {
+    const progress = this.replica.followers.get(replica);
+    return progress === undefined ? 'unknown' : lagBytesOf(this.replica.log, progress);
+  }
+
+  /** On a follower: the number of committed entries that it has not applied, or 0 if it keeps up. */
+  get overdueEntries(): number {
+    return this.isLeader ? 0 : this.replica.heartbeats.catchUp.overdueEntries(this.replica.log.applied);
   }
 
   get status(): RaftStatus {

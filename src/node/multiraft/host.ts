@@ -261,6 +261,7 @@ export class Host {
     const nowMs = clock.nowMs();
     const facts = {
       options: this.options,
+      maps: this.maps,
       groups: this.groups,
       ...{ program, wal, diskSpace },
       damaged: replicas.waiting,

@@ -42,6 +42,15 @@ export type ShardDetail = {
   readonly followers: readonly FollowerStatus[];
 };
 
+/** A voter of a Raft configuration. Only a leader reports the lag. */
+export type VoterStatus = {
+  readonly replicaId: ReplicaId;
+  readonly node: NodeId;
+  /** The size of the committed entries that the voter has not acknowledged. Absent if it is unknown. */
+  readonly lagBytes?: number;
+  readonly needsSnapshot?: true;
+};
+
 export type ShardStatus = {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -65,6 +74,14 @@ export type ShardStatus = {
   readonly silentReplicas?: number;
   /** Set on a leader whose replicas have diverged. Absent if they are equal or have not been compared. */
   readonly difference?: Pick<ReplicaDifference, 'sides' | 'isDecided'>;
+  /** The Raft configuration, from a leader and from a replica that knows no leader. Older nodes omit it. */
+  readonly voters?: readonly VoterStatus[];
+  /** The other half of a joint configuration. */
+  readonly outgoingVoters?: readonly VoterStatus[];
+  /** The committed entries that a follower has not applied. Absent if it keeps up, and from older nodes. */
+  readonly overdueEntries?: number;
+  /** A move or a split is creating or removing this replica, and no majority depends on it. Older nodes omit it. */
+  readonly isInTransit?: true;
   readonly detail?: ShardDetail;
 };
 
@@ -142,6 +159,8 @@ export type NodeStatus = {
   readonly credentials?: Credentials;
   /** The node's `jetstreamLeafServers` that need no login. Absent if there are none, and from older nodes. */
   readonly openLeafPorts?: readonly string[];
+  /** Why the node's leaf connection cannot serve JetStream consumers. Absent if it can, and from older nodes. */
+  readonly leafProblem?: string;
   /**
    * null: no backup is recorded. Absent: the node has no replica of the system shard, or the feature level is below 15.
    */

@@ -1,18 +1,22 @@
 /** Builds the status that a node reports about itself. */
-import { highest, type NodeId, type ShardId } from '../../../base/index.js';
-import type {
-  ComparedDiskSpeed,
-  NodeLatencies,
-  NodeStatus,
-  PeerStatus,
-  ShardDetail,
-  ShardStatus,
+import { highest, type NodeId, type ReplicaId, type ShardId } from '../../../base/index.js';
+import {
+  type ComparedDiskSpeed,
+  isMoving,
+  type MapShard,
+  type NodeLatencies,
+  type NodeStatus,
+  type PeerStatus,
+  type ShardDetail,
+  type ShardStatus,
+  type VoterStatus,
 } from '../../../protocol/wire/index.js';
 import type { Role } from '../../../raft/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
+import type { LocalMap } from '../map/local-map.js';
 import type { DamagedReplica } from '../replicas/open-groups.js';
 
 const shardDetail = ({ raft, replicaId, nodes }: Group): ShardDetail => {
@@ -49,9 +53,30 @@ const roleOf = (role: Role, isVoter: boolean, damage: string | undefined): Shard
   return isVoter ? role : 'learner';
 };
 
+/** Followers leave the configuration to their leader, which keeps the status of a node with many shards small. */
+function votersOf({ raft, nodes, leaderNode }: Group): Pick<ShardStatus, 'voters' | 'outgoingVoters'> {
+  const { voters, outgoing } = raft.configuration;
+  if (voters.length === 0 || (!raft.isLeader && leaderNode !== undefined)) return {};
+  const voterStatus = (replicaId: ReplicaId): VoterStatus => {
+    const voter = { replicaId, node: nodes.get(replicaId) as NodeId };
+    const lag = raft.lagOf(replicaId);
+    if (lag === 'unknown') return voter;
+    return lag === 'snapshot' ? { ...voter, needsSnapshot: true } : { ...voter, lagBytes: lag };
+  };
+  return { voters: voters.map(voterStatus), ...(outgoing.length > 0 && { outgoingVoters: outgoing.map(voterStatus) }) };
+}
+
+function isInTransit({ role, leaderNode }: ShardStatus, shard: MapShard | undefined, node: NodeId): boolean {
+  if (shard === undefined) return true;
+  const isPlaced = shard.replicas.some(({ nodeId }) => nodeId === node);
+  // A replica may never learn that it was removed. It only stops hearing from the leader.
+  if (!isPlaced || shard.isSplitting === true) return role === 'learner' || leaderNode === null;
+  return isMoving(shard) && role === 'learner';
+}
+
 const shardStatus = (group: Group, silentNodes: ReadonlySet<NodeId>): ShardStatus => {
   const { difference } = group;
-  const { status } = group.raft;
+  const { status, overdueEntries } = group.raft;
   const others = status.progress.filter((peer) => peer.replicaId !== group.replicaId);
   const { voters, outgoing } = status.configuration;
   const silentReplicas = others.filter(({ replicaId }) => silentNodes.has(group.nodes.get(replicaId) as NodeId)).length;
@@ -75,6 +100,8 @@ const shardStatus = (group: Group, silentNodes: ReadonlySet<NodeId>): ShardStatu
         : null,
     damage: group.damage ?? null,
     isQuiet: group.raft.isQuiescent,
+    ...votersOf(group),
+    ...(overdueEntries > 0 && { overdueEntries }),
     ...(silentReplicas > 0 && { silentReplicas }),
     ...(difference && { difference: { sides: difference.sides, isDecided: difference.isDecided } }),
   };
@@ -112,6 +139,7 @@ export const thisProgram: Program = {
 export type StatusParts = {
   readonly options: HostOptions;
   readonly program: Program;
+  readonly maps: Pick<LocalMap, 'shard'>;
   readonly groups: Iterable<Group>;
   readonly damaged: Iterable<DamagedReplica>;
   readonly wal: Wal;
@@ -135,6 +163,10 @@ export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
     const status = shardStatus(group, silentNodes);
     return only === undefined ? status : { ...status, detail: shardDetail(group) };
   });
+  const shards = [...groups, ...[...parts.damaged].filter(isWanted).map(absentStatus)].map(
+    (status): ShardStatus =>
+      isInTransit(status, parts.maps.shard(status.shardId), options.nodeId) ? { ...status, isInTransit: true } : status,
+  );
   return {
     nodeId: options.nodeId,
     cluster: options.cluster,
@@ -143,7 +175,7 @@ export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
     startedAtMs: parts.startedAtMs,
     incarnation: options.incarnation,
     uptimeMs: parts.uptimeMs,
-    shards: [...groups, ...[...parts.damaged].filter(isWanted).map(absentStatus)].sort((a, b) => a.shardId - b.shardId),
+    shards: shards.sort((a, b) => a.shardId - b.shardId),
     peers: parts.peers,
     wal: { ...wal.statistics, isFull: wal.isFull },
     diskSpeed: parts.diskSpeed,

@@ -1,0 +1,62 @@
+/** The messages for the results of the health model, which kvctl and a node's `/readyz` share. */
+import { assertNever, systemShardId } from '../../base/index.js';
+import { counted, formatBytes, formatCount, listed } from '../../base/text/index.js';
+import type { ClusterHealth, Needed, NotReadyReason } from './cluster-health.js';
+
+const nameOf = (shard: number): string => (shard === systemShardId ? 'the system shard' : `shard ${shard}`);
+
+/** Completes the sentence "n1 is not ready: ...". */
+export function notReadyText(reason: NotReadyReason): string {
+  switch (reason.type) {
+    case 'silent':
+      return 'it does not answer';
+    case 'notInMap':
+      return 'the map does not have it';
+    case 'logFull':
+      return 'its disk has no space for the log';
+    case 'incompleteCopies':
+      return reason.copies === 1
+        ? 'one of its leaderless copies is being filled'
+        : `${formatCount(reason.copies)} of its leaderless copies are being filled`;
+    case 'noLeader':
+      return `${nameOf(reason.shard)} has no leader`;
+    case 'missing':
+      return `it has no replica of ${nameOf(reason.shard)}`;
+    case 'damaged':
+      return `its replica of ${nameOf(reason.shard)} is damaged`;
+    case 'learner':
+      return `its replica of ${nameOf(reason.shard)} does not vote yet`;
+    case 'leaderUnknown':
+      return `it knows of no leader of ${nameOf(reason.shard)}`;
+    case 'cutOff':
+      return `the leader of ${nameOf(reason.shard)} does not hear from it`;
+    case 'snapshot':
+      return `its replica of ${nameOf(reason.shard)} needs a snapshot to catch up`;
+    case 'lacksBytes':
+      return `it lacks ${formatBytes(reason.bytes)} of the log of ${nameOf(reason.shard)}`;
+    case 'lacksEntries':
+      return `it lacks ${formatCount(reason.entries)} ${reason.entries === 1 ? 'entry' : 'entries'} of ${nameOf(reason.shard)}`;
+    default:
+      return assertNever(reason);
+  }
+}
+
+export function neededText({ type, shard, others }: Needed): string {
+  const reasons = others.map(({ node, reason }) => `${node}: ${notReadyText(reason)}`);
+  const why = reasons.length === 0 ? '' : ` (${reasons.join('; ')})`;
+  if (type === 'majority') return `without it ${nameOf(shard)} would have no majority${why}`;
+  return `without it leaderless buckets would miss their quorum in ${nameOf(shard)}${why}`;
+}
+
+/** Says how many shards are under-replicated. Undefined if none is. */
+export function shortfallText({ underReplicated, map }: ClusterHealth): string | undefined {
+  const { length } = underReplicated;
+  if (length === 0) return undefined;
+  const count = underReplicated.filter(({ shard }) => shard.id !== systemShardId).length;
+  const shards = listed([
+    ...(count > 0 ? [counted(count, 'shard')] : []),
+    ...(count < length ? ['the system shard'] : []),
+  ]);
+  const lack = map.replication === 1 ? 'no caught-up replica' : `fewer than ${map.replication} caught-up replicas`;
+  return `${shards} ${length === 1 ? 'has' : 'have'} ${lack}`;
+}

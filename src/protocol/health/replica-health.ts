@@ -1,0 +1,84 @@
+/**
+ * Whether one replica counts towards its shard's majority. Pure.
+ *
+ * Invariant: the difference between two nodes' reports is never enough to call a replica lagging, because under load it
+ * mostly measures the time between the reports.
+ */
+import type { NodeId, ShardId } from '../../base/index.js';
+import type { NodeStatus, ShardStatus } from '../wire/index.js';
+import type { ReplicaReport } from './reports.js';
+
+/** A follower receives and writes this much within a few seconds. It is the default window of appends in flight. */
+export const maxLagBytes = 16 * 1024 * 1024;
+
+/** The lag that counts as normal if its size is unknown. Under load, followers are always some hundred entries behind. */
+export const usualLagEntries = 1000;
+
+/** Why a replica does not count. */
+export type ReplicaReason =
+  | { readonly type: 'silent' | 'logFull' }
+  | {
+      readonly type: 'noLeader' | 'missing' | 'damaged' | 'learner' | 'leaderUnknown' | 'cutOff' | 'snapshot';
+      readonly shard: ShardId;
+    }
+  | { readonly type: 'lacksBytes'; readonly shard: ShardId; readonly bytes: number }
+  | { readonly type: 'lacksEntries'; readonly shard: ShardId; readonly entries: number }
+  /** A node reports how many of its leaderless replicas are being filled, but not which. */
+  | { readonly type: 'incompleteCopies'; readonly copies: number };
+
+export type Excluded = { readonly node: NodeId; readonly reason: ReplicaReason };
+
+export const isLag = ({ type }: ReplicaReason): boolean =>
+  type === 'snapshot' || type === 'lacksBytes' || type === 'lacksEntries';
+
+export const isVoting = ({ role }: ShardStatus): boolean => role !== 'damaged' && role !== 'learner';
+
+/** Why the replica is neither a sound leader nor a voter that follows one. */
+export function roleReason({ shardId: shard, role, leaderNode, damage }: ShardStatus): ReplicaReason | undefined {
+  if (role === 'damaged' || damage !== null) return { type: 'damaged', shard };
+  if (role === 'learner') return { type: 'learner', shard };
+  if (role === 'leader') return undefined;
+  return role === 'follower' && leaderNode !== null ? undefined : { type: 'leaderUnknown', shard };
+}
+
+export const ownLag = ({ shardId: shard, overdueEntries: entries }: ShardStatus): ReplicaReason | undefined =>
+  entries === undefined ? undefined : { type: 'lacksEntries', shard, entries };
+
+export function lagBehind(follower: ReplicaReport, leader: ReplicaReport): ReplicaReason | undefined {
+  const { shardId: shard, replicaId } = follower.replica;
+  const { voters = [], outgoingVoters = [] } = leader.replica;
+  const voter = [...voters, ...outgoingVoters].find((each) => each.replicaId === replicaId);
+  if (voter?.needsSnapshot === true) return { type: 'snapshot', shard };
+  if (voter?.lagBytes === undefined) return estimatedLag(follower, leader);
+  return voter.lagBytes > maxLagBytes ? { type: 'lacksBytes', shard, bytes: voter.lagBytes } : undefined;
+}
+
+/** For a leader of release 0.3 or older, and for one that has had no acknowledgement from the follower yet. */
+function estimatedLag({ id, replica }: ReplicaReport, leader: ReplicaReport): ReplicaReason | undefined {
+  const { shardId: shard } = replica;
+  const { firstIndex, lastIndex, commitIndex, lagEntries } = leader.replica;
+  // The follower has at least what the leader's slowest follower has acknowledged, however old its own report is.
+  const heldIndex = Math.max(replica.commitIndex, lastIndex - (lagEntries ?? lastIndex));
+  const isSent = leader.node.sendingSnapshots?.some(({ shardId, to }) => shardId === shard && to === id) === true;
+  if (isSent || Math.max(heldIndex, replica.lastIndex) + 1 < firstIndex) return { type: 'snapshot', shard };
+  const entries = Math.max(commitIndex - heldIndex, replica.commitIndex - replica.appliedIndex);
+  return entries > usualLagEntries ? { type: 'lacksEntries', shard, entries } : undefined;
+}
+
+export const logReason = ({ wal }: NodeStatus): ReplicaReason | undefined =>
+  wal.isFull ? { type: 'logFull' } : undefined;
+
+export function leaderlessReason({ counters }: NodeStatus): ReplicaReason | undefined {
+  const { leaderlessIncomplete: copies = 0 } = counters;
+  return copies > 0 ? { type: 'incompleteCopies', copies } : undefined;
+}
+
+/** Why a node is not ready, as far as its own report shows. */
+export const ownReasons = (status: NodeStatus): readonly ReplicaReason[] =>
+  [
+    ...status.shards
+      .filter(({ isInTransit }) => isInTransit !== true)
+      .map((replica) => roleReason(replica) ?? ownLag(replica)),
+    logReason(status),
+    leaderlessReason(status),
+  ].filter((reason) => reason !== undefined);

@@ -1,0 +1,160 @@
+/** The state and the margin of one shard, from the reports of its replicas. Pure. */
+import { lowest, type NodeId, type ReplicaId } from '../../base/index.js';
+import { isMoving, type MapShard } from '../wire/index.js';
+import { type Excluded, isVoting, logReason, type ReplicaReason, roleReason } from './replica-health.js';
+import { isDiskFull, type ReplicaReport } from './reports.js';
+
+/** A set of voters of which the shard needs a majority. A joint configuration has two. */
+export type VoterSet = {
+  readonly size: number;
+  readonly caughtUp: readonly NodeId[];
+  readonly excluded: readonly Excluded[];
+};
+
+export type ShardHealth = {
+  readonly shard: MapShard;
+  /**
+   * `noSpace`: reads work, and writes are refused. `catchingUp`: writes wait for a voter that lacks the log. `noLeader`: a
+   * majority of the voters responds, but none of them leads. `lost`: a forced recovery found no replica.
+   */
+  readonly state: 'works' | 'noSpace' | 'catchingUp' | 'noLeader' | 'noMajority' | 'lost';
+  /** Null also if a replica claims to lead without a majority, as a quiescent one does. */
+  readonly leader: NodeId | null;
+  /** How many more voters may stop before the shard stops. -1 if it has stopped. */
+  readonly margin: number;
+  /** The number of voters that count. */
+  readonly caughtUp: number;
+  readonly voterSets: readonly VoterSet[];
+  /** The nodes whose replica should count and does not. A replica that a move is still filling is not among them. */
+  readonly excluded: readonly Excluded[];
+  /** Whether a voter responds, from which stale values can be read. */
+  readonly hasVoter: boolean;
+};
+
+export type ShardInput = {
+  readonly shard: MapShard;
+  readonly reports: readonly ReplicaReport[];
+  readonly isUp: (node: NodeId) => boolean;
+  readonly lagOf: (follower: ReplicaReport, leader: ReplicaReport | undefined) => ReplicaReason | undefined;
+};
+
+type Member = { readonly node: NodeId; readonly replicaId?: ReplicaId };
+type Membership = { readonly size: number; readonly members: readonly Member[] };
+
+export const majorityOf = (size: number): number => Math.floor(size / 2) + 1;
+
+export const isServing = ({ leader }: ShardHealth): boolean => leader !== null;
+
+/** The leader's Raft configuration, or else that of the longest log. If no replica reports one, the map stands in. */
+function membershipsOf({ shard, reports, isUp }: ShardInput, leader: ReplicaReport | undefined): readonly Membership[] {
+  const [longest] = reports
+    .filter(({ replica }) => replica.voters !== undefined)
+    .sort((a, b) => b.replica.lastIndex - a.replica.lastIndex);
+  const { voters, outgoingVoters } = (leader ?? longest)?.replica ?? {};
+  if (voters !== undefined) {
+    const halves = outgoingVoters === undefined ? [voters] : [voters, outgoingVoters];
+    return halves.map((members) => ({ size: members.length, members }));
+  }
+  // During a move, the map lists the new replica before it votes, and the old one after it has stopped voting.
+  const replicaOn = (node: NodeId) => reports.find(({ id }) => id === node)?.replica;
+  const isIncoming = (node: NodeId): boolean =>
+    isMoving(shard) && isUp(node) && (replicaOn(node)?.role ?? 'learner') === 'learner';
+  const placed = shard.replicas.map(({ nodeId }) => nodeId).filter((node) => !isIncoming(node));
+  const voting = reports.filter(({ replica }) => isVoting(replica)).map(({ id }) => id);
+  const nodes = [...placed, ...shard.leaving.filter((node) => voting.includes(node))];
+  const size = Math.max(
+    nodes.filter((node) => voting.includes(node)).length,
+    shard.replicas.length - (shard.adding ?? 0),
+  );
+  return [{ size, members: nodes.map((node) => ({ node })) }];
+}
+
+const isCutOff = ({ id }: ReplicaReport, leader: ReplicaReport | undefined): boolean =>
+  leader?.node.peers?.some(({ nodeId, isSilent }) => nodeId === id && isSilent) === true;
+
+/** A node that is rebuilding its replica reports the new one, while the configuration still lists the old one. */
+const reportOf = ({ reports }: ShardInput, { node, replicaId }: Member): ReplicaReport | undefined =>
+  reports.find(({ id, replica }) => id === node && (replicaId ?? replica.replicaId) === replica.replicaId);
+
+function reasonOf(input: ShardInput, member: Member, leader: ReplicaReport | undefined): ReplicaReason | undefined {
+  const shard = input.shard.id;
+  if (!input.isUp(member.node)) return { type: 'silent' };
+  const report = reportOf(input, member);
+  if (report === undefined) {
+    const other = reportOf(input, { node: member.node });
+    if (other === undefined) return { type: 'missing', shard };
+    return { type: other.replica.role === 'damaged' ? 'damaged' : 'learner', shard };
+  }
+  if (report === leader) return roleReason(report.replica) ?? logReason(report.node);
+  // A replica calls itself a learner until it votes in both halves of a joint configuration. The leader's word counts.
+  const isPromoted = member.replicaId !== undefined && report.replica.role === 'learner' && report.replica.term > 0;
+  const ofRole = roleReason(isPromoted ? { ...report.replica, role: 'follower' } : report.replica);
+  if (ofRole !== undefined && ofRole.type !== 'leaderUnknown') return ofRole;
+  if (isCutOff(report, leader)) return { type: 'cutOff', shard };
+  const isOfOtherTerm = leader !== undefined && report.replica.term !== leader.replica.term;
+  return (
+    logReason(report.node) ?? input.lagOf(report, leader) ?? (isOfOtherTerm ? { type: 'leaderUnknown', shard } : ofRole)
+  );
+}
+
+function stateOf(
+  input: ShardInput,
+  memberships: readonly Membership[],
+  leader: ReplicaReport | undefined,
+): ShardHealth['state'] {
+  const voterOf = (member: Member): readonly ReplicaReport[] => {
+    const report = reportOf(input, member);
+    if (report === undefined || report.replica.role === 'damaged') return [];
+    return isVoting(report.replica) || (member.replicaId !== undefined && report.replica.term > 0) ? [report] : [];
+  };
+  const hasMajority = (counts: (voter: ReplicaReport) => boolean): boolean =>
+    memberships.every(({ size, members }) => members.flatMap(voterOf).filter(counts).length >= majorityOf(size));
+  const isHeard = (voter: ReplicaReport): boolean => !isCutOff(voter, leader);
+  const canLog = (voter: ReplicaReport): boolean => isHeard(voter) && !voter.node.wal.isFull;
+  // A voter that is only late in applying its log still acknowledges entries.
+  const hasLog = (voter: ReplicaReport): boolean =>
+    voter === leader || (input.lagOf(voter, leader)?.type ?? 'lacksEntries') === 'lacksEntries';
+  if (input.shard.isLost === true) return 'lost';
+  if (!hasMajority(() => true)) return 'noMajority';
+  if (leader === undefined || !hasMajority(isHeard)) return 'noLeader';
+  const heard = memberships.flatMap(({ members }) => members.flatMap(voterOf)).filter(isHeard);
+  if (!hasMajority(canLog) || heard.every(({ node }) => isDiskFull(node))) return 'noSpace';
+  return hasMajority((voter) => canLog(voter) && hasLog(voter)) ? 'works' : 'catchingUp';
+}
+
+export function shardHealth(input: ShardInput): ShardHealth {
+  const { shard, reports } = input;
+  const [leader] = reports
+    .filter(({ replica }) => replica.role === 'leader')
+    .sort((a, b) => b.replica.term - a.replica.term);
+  const memberships = membershipsOf(input, leader);
+  const voterSets = memberships.map(({ size, members }): VoterSet => {
+    const judged = members.map((member) => ({ node: member.node, reason: reasonOf(input, member, leader) }));
+    return {
+      size,
+      caughtUp: judged.filter(({ reason }) => reason === undefined).map(({ node }) => node),
+      excluded: judged.filter((each): each is Excluded => each.reason !== undefined),
+    };
+  });
+  const isMember = (id: NodeId): boolean => memberships.some(({ members }) => members.some(({ node }) => node === id));
+  const unpromoted = (isMoving(shard) ? [] : shard.replicas)
+    .filter(({ nodeId }) => !isMember(nodeId))
+    .map(({ nodeId: node }): Excluded => {
+      return { node, reason: reasonOf(input, { node }, leader) ?? { type: 'learner', shard: shard.id } };
+    });
+  const excluded = [...voterSets.flatMap((set) => set.excluded), ...unpromoted];
+  const state = stateOf(input, memberships, leader);
+  const isLed = state === 'works' || state === 'noSpace' || state === 'catchingUp';
+  const spare = lowest(voterSets.map(({ size, caughtUp }) => caughtUp.length - majorityOf(size)));
+  return {
+    shard,
+    state,
+    leader: isLed ? (leader?.id ?? null) : null,
+    margin: state === 'works' ? Math.max(0, spare) : -1,
+    caughtUp: lowest(voterSets.map(({ caughtUp }) => caughtUp.length)),
+    voterSets,
+    // No node is to blame for a lost shard.
+    excluded: state === 'lost' ? [] : [...new Map(excluded.map((each) => [each.node, each])).values()],
+    hasVoter: state !== 'lost' && reports.some(({ replica }) => isVoting(replica)),
+  };
+}

@@ -2,7 +2,8 @@
  * Puts one incarnation of a node together from its open files: the stores, the NATS connection, the cluster node with
  * its Raft groups, and the services of `services.ts`. `run-node.ts` supplies the adapters.
  */
-import { join } from 'node:path';
+import { hostname } from 'node:os';
+import { join, resolve } from 'node:path';
 import {
   isDiskFullError,
   isRingraftError,
@@ -22,7 +23,7 @@ import type { WaitingEngine } from '../storage/engine/index.js';
 import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
 import type { openWal } from '../storage/wal/index.js';
 import { streamNamesSubject } from './api/index.js';
-import { beginningOf, ClusterNode, foundingMap, type Origin } from './cluster/index.js';
+import { beginningOf, ClusterNode, foundingMap, isSupersededError, NameClaim, type Origin } from './cluster/index.js';
 import {
   type ClaimedDirectory,
   CpuContention,
@@ -83,7 +84,7 @@ export type Opened = OpenedFiles & {
 
 type Context = Setting & { readonly version: string; readonly stopping: AbortSignal };
 type Storage = Awaited<ReturnType<typeof openStorage>>;
-type Connected = Context & { readonly bus: Bus };
+type Connected = Context & { readonly bus: Bus; readonly name: NameClaim };
 type StartState = Awaited<ReturnType<typeof beginningOf>>;
 
 /** The steps that stop what has been started. They run from last to first. */
@@ -104,7 +105,10 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   const leafPorts = new LeafPortWatch({ clock, logger, bus }, config);
   stops.push(() => leafPorts.stop());
   checkMaxPayload(bus);
-  const connected = { ...context, bus };
+  const location = { host: hostname(), pid: process.pid, directory: resolve(directory) };
+  const name = new NameClaim({ ...context, ...storage, bus, location, cluster: config.cluster, random: systemRandom });
+  stops.push(() => name.release());
+  const connected = { ...context, bus, name };
 
   const sibling = siblingOf(connected, storage);
   const followWish = (): void => void sibling?.followWish(() => parent?.tellLeft());
@@ -167,7 +171,12 @@ async function openStorage(
     if (isClosed) return;
     // The node is stopping on a full disk. Whatever the engine could not write is in the log.
     if (engine.hasStoppedWaiting && isDiskFullError(error)) return;
-    logger.error({ error: error instanceof Error ? (error.stack ?? error.message) : String(error) }, 'stopping: fatal');
+    if (isSupersededError(error)) logger.error({}, error.message);
+    else
+      logger.error(
+        { error: error instanceof Error ? (error.stack ?? error.message) : String(error) },
+        'stopping: fatal',
+      );
     onFailure(error);
   };
   for (const note of wal.notes) logger.warn({}, note);
@@ -241,7 +250,7 @@ function enterCluster(
 ): Promise<StartState | undefined> {
   const { flags, config, nodeId, directoryLevel, bus, clock, logger, stopping } = context;
   const { hasData } = logFacts(wal);
-  const parts = { bus, clock, logger, notebook, directoryLevel, hasData, stopping };
+  const parts = { bus, clock, logger, notebook, directoryLevel, hasData, stopping, name: context.name };
   const asked = beginningOf(parts, { cluster: config.cluster, nodeId, origin, highestLevel: flags.maxLevel });
   return asked.catch((error: unknown) => {
     if (isRingraftError(error, 'CLOSED')) return undefined;
@@ -268,6 +277,7 @@ function startNode(
       store,
       objects,
       notebook,
+      name: context.name,
       snapshotFiles: files,
       directoryLevel,
       onFatal,

@@ -17,6 +17,7 @@ import {
   type DiskUsage,
   decodeSavedMap,
   type FailureDetectorOptions,
+  NameClaim,
   type Origin,
 } from '../../src/node/cluster/index.js';
 import { type DiskSpace, DiskSpaceMonitor, Host, type HostOptions, LocalMap } from '../../src/node/multiraft/index.js';
@@ -361,19 +362,20 @@ export class SimNode {
   /** Starts the host with its cluster duties. Returns undefined for a bare host. */
   private async startCluster(
     life: Life,
-    parts: Omit<ClusterNodeParts, 'diskUsage' | 'restart'>,
+    parts: Omit<ClusterNodeParts, 'diskUsage' | 'restart' | 'name'>,
     options: Omit<ClusterNodeOptions, 'origin'>,
   ): Promise<ClusterNode | undefined> {
     const { managed } = this.parts;
     if (managed === undefined) return undefined;
     const all = { ...options, origin: managed.originOf(this.id), gossip: managed.gossip };
-    const beginning = await beginningOf(parts, all);
+    const name = new NameClaim({ ...parts, ...options, location: { host: this.name, pid: program.pid } });
+    const beginning = await beginningOf({ ...parts, name }, all);
     // A save may be durable although the incarnation that started it never saw it complete.
     managed.onMapSaved(this.id, beginning.map);
     if (life.isDead) return undefined;
     const diskUsage = (): Promise<DiskUsage> => Promise.resolve({ freeBytes: null, usedBytes: null });
     const restart = (): void => void this.restart().catch((error: unknown) => this.parts.world.fail(error));
-    return ClusterNode.start({ ...parts, diskUsage, restart }, all, beginning);
+    return ClusterNode.start({ ...parts, name, diskUsage, restart }, all, beginning);
   }
 
   /** Shuts down gracefully, as under a service manager: hands over what it can, and flushes everything to disk. */

@@ -20,7 +20,15 @@ import {
   type ShardReport,
 } from '../../protocol/wire/index.js';
 import type { NodeMetadata } from '../../storage/state-machine/index.js';
-import { arcOf, type DirectoryLevel, Host, type HostOptions, type HostParts, LocalMap } from '../multiraft/index.js';
+import {
+  arcOf,
+  type DirectoryLevel,
+  Host,
+  type HostOptions,
+  type HostParts,
+  LocalMap,
+  SupersededError,
+} from '../multiraft/index.js';
 import { type BootstrapResult, decideBeginning } from './bootstrap.js';
 import { checkConfiguration } from './founding-map.js';
 import { enterOrRefuse, exclusionOf, GenerationCheck, type GenerationParts, mayBeRecovered } from './generations.js';
@@ -28,6 +36,7 @@ import { joinCluster, type NodeAttributes } from './joining.js';
 import { LoadReporter } from './load-reporter.js';
 import { ManagerServer } from './manager-server.js';
 import { decodeSavedMap, encodeSavedMap, MapFollower } from './map-follower.js';
+import type { NameClaim } from './name-claim.js';
 import type { NodeLiveness, NodeWatch } from './node-watch.js';
 import { RecoveryAgent } from './recovery-agent.js';
 import { FailureDetector, type FailureDetectorOptions } from './swim/index.js';
@@ -36,6 +45,8 @@ export type DiskUsage = { readonly freeBytes: number | null; readonly usedBytes:
 
 export type ClusterNodeParts = Omit<HostParts, 'maps' | 'saveMap'> & {
   readonly directoryLevel: DirectoryLevel;
+  /** The claim that `beginningOf` has acquired. */
+  readonly name: NameClaim;
   /** Polled periodically. A value is null if it cannot be determined. */
   readonly diskUsage: () => Promise<DiskUsage>;
   /** Restarts the node as a new incarnation, for a forced recovery. */
@@ -57,8 +68,8 @@ const unknownUsage: DiskUsage = { freeBytes: null, usedBytes: null };
 
 /**
  * Determines the map that a node starts from: its saved one, the founding map, or that of the cluster it joins. Waits
- * for other nodes where necessary. Rejects with CONFIG if the configuration contradicts the existing cluster, and with
- * CLOSED if `stopping` is aborted.
+ * for other nodes where necessary. Rejects with CONFIG if the configuration contradicts the existing cluster, with
+ * LOCKED if another process has the node's name, and with CLOSED if `stopping` is aborted.
  */
 export async function beginningOf(
   parts: {
@@ -66,6 +77,7 @@ export async function beginningOf(
     readonly clock: Clock;
     readonly logger: Logger;
     readonly notebook: NodeMetadata;
+    readonly name: Pick<NameClaim, 'acquire' | 'release'>;
     /** The node's log has data, even if its state is empty. */
     readonly hasData?: boolean;
     readonly directoryLevel: DirectoryLevel;
@@ -73,23 +85,28 @@ export async function beginningOf(
   },
   options: Pick<ClusterNodeOptions, 'cluster' | 'nodeId' | 'origin' | 'highestLevel'>,
 ): Promise<BootstrapResult> {
-  const { notebook, directoryLevel, ...asking } = parts;
+  const { notebook, directoryLevel, name, ...asking } = parts;
   const { cluster, nodeId, origin } = options;
   const reached = await notebook.firstStart();
   const bytes = await notebook.savedMap();
   const saved = bytes === undefined ? undefined : await ofLatestGeneration(parts, nodeId, decodeSavedMap(bytes));
   if (saved !== undefined) await admitLevel(saved, directoryLevel, options);
   const join = async (standing: NodeAttributes): Promise<BootstrapResult> => {
-    const map = await joinCluster({ ...asking, cluster, node: joinerOf(options, standing) });
+    const map = await joinCluster({ ...asking, cluster, name, node: joinerOf(options, standing) });
+    await name.acquire(map);
     await admitLevel(map, directoryLevel, options);
     await notebook.saveMap(encodeSavedMap(map));
     return { map, mayFound: false };
   };
   // A node that is missing from its own saved map was decommissioned. Starting it to join makes it join anew.
-  if (origin.type === 'join')
-    return saved?.nodes.some(({ id }) => id === nodeId) ? { map: saved, mayFound: false } : join(origin);
+  if (origin.type === 'join') {
+    if (!saved?.nodes.some(({ id }) => id === nodeId)) return join(origin);
+    await name.acquire(saved);
+    return { map: saved, mayFound: false };
+  }
   if (saved !== undefined) {
     checkConfiguration(origin.map, saved);
+    await name.acquire(saved);
     return { map: saved, mayFound: saved.epoch === 0 && reached !== 'done' };
   }
   const beginning = await decideBeginning({ ...asking, nodeId, reached, founding: origin.map });
@@ -100,6 +117,7 @@ export async function beginningOf(
     // A founding node that a forced recovery removed returns empty, with its old configuration, and joins anew.
     return join(origin.map.nodes.find(({ id }) => id === nodeId) as NodeAttributes);
   }
+  await name.acquire(beginning.map);
   await admitLevel(beginning.map, directoryLevel, options);
   // Persist the decision, so that a later change of the configuration is detected.
   await notebook.saveMap(encodeSavedMap(beginning.map));
@@ -154,8 +172,8 @@ export class ClusterNode {
   private readonly loadReporter: LoadReporter;
   private factsTimer: Timer | undefined;
   private usage: DiskUsage = unknownUsage;
-  /** A map received in this incarnation has listed this node. */
-  private wasMember = false;
+  /** According to the maps received in this incarnation. */
+  private membership: 'unknown' | 'rejoining' | 'member' | 'removed' = 'unknown';
   private stopped = false;
 
   private constructor(
@@ -202,7 +220,7 @@ export class ClusterNode {
     const { bus, clock, random, logger, notebook, directoryLevel } = parts;
     const { nodeId, cluster, gossip } = options;
     const { map, mayFound } = beginning;
-    const incarnation = await notebook.nextIncarnation();
+    const incarnation = await parts.name.beginIncarnation();
     const saveMap = async (newer: ClusterMap): Promise<void> => {
       await admitLevel(newer, directoryLevel, options);
       await notebook.saveMap(encodeSavedMap(newer));
@@ -243,10 +261,19 @@ export class ClusterNode {
     detector.expect([...known]);
     for (const { nodeId } of detector.members())
       if (!known.has(nodeId) && nodeId !== options.nodeId) detector.forget(nodeId);
-    if (known.has(options.nodeId)) this.wasMember = true;
+    if (known.has(options.nodeId)) this.onListed();
     else this.onRemoved(map);
+    this.parts.name.onMap(map);
     this.follower.onMap();
     this.gossipFacts();
+  }
+
+  /** If a removed node is listed again, a new node has joined under its name. This one must not take its replicas. */
+  private onListed(): void {
+    if (this.membership === 'removed') {
+      this.host.freeze();
+      this.parts.onFatal(new SupersededError(this.options.nodeId, 'a new node that has joined under its name'));
+    } else this.membership = 'member';
   }
 
   /**
@@ -257,8 +284,13 @@ export class ClusterNode {
     const { bus, clock, logger } = this.parts;
     const { cluster, origin } = this.options;
     logger.warn({ epoch }, 'this node has been removed from the cluster');
-    if (origin.type === 'found' || this.wasMember) return;
-    this.wasMember = true;
+    if (this.membership === 'rejoining') return;
+    if (origin.type === 'found' || this.membership !== 'unknown') {
+      this.membership = 'removed';
+      this.parts.name.release();
+      return;
+    }
+    this.membership = 'rejoining';
     joinCluster({ bus, clock, logger, cluster, node: joinerOf(this.options, origin) }).then(
       (map) => this.host.adoptMap(map),
       (error: unknown) => this.parts.onFatal(error),

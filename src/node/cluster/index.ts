@@ -1,4 +1,6 @@
+export { isSupersededError } from '../multiraft/index.js';
 export * from './cluster-node.js';
 export * from './founding-map.js';
 export { decodeSavedMap } from './map-follower.js';
+export { NameClaim } from './name-claim.js';
 export * from './swim/index.js';

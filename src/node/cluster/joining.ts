@@ -10,6 +10,7 @@ import {
   managerSubject,
   withWholeBuckets,
 } from '../../protocol/wire/index.js';
+import type { NameClaim } from './name-claim.js';
 
 const askEveryMs = 250;
 const firstLogMs = 2000;
@@ -24,6 +25,8 @@ export type JoiningParts = {
   readonly logger: Logger;
   readonly cluster: string;
   readonly node: { readonly id: NodeId; readonly level: number } & NodeAttributes;
+  /** Absent if the process has its name already. */
+  readonly name?: Pick<NameClaim, 'acquire' | 'release'>;
   readonly stopping?: AbortSignal;
 };
 
@@ -31,7 +34,15 @@ export type JoiningParts = {
  * Resolves with a map that includes the node, waiting for a manager as long as it takes. Rejects if the node is
  * refused, and with CLOSED if `stopping` is aborted.
  */
-export async function joinCluster({ bus, clock, logger, cluster, node, stopping }: JoiningParts): Promise<ClusterMap> {
+export async function joinCluster({
+  bus,
+  clock,
+  logger,
+  cluster,
+  node,
+  name,
+  stopping,
+}: JoiningParts): Promise<ClusterMap> {
   const inbox = bus.newInbox();
   let outcome: ClusterMap | RingraftError | undefined;
   let obstacle = noManager;
@@ -41,10 +52,22 @@ export async function joinCluster({ bus, clock, logger, cluster, node, stopping 
     else outcome ??= answer;
   };
   const subscription = bus.subscribe('client', inbox, joiningParts(hear));
-  const request: ManagerRequest = { op: 'join', node };
+  let current: ClusterMap | undefined;
+  const hearCurrent = ({ payload }: BusMessage): void => {
+    const answer = answerOf(payload);
+    if (typeof answer !== 'string' && !isRingraftError(answer)) current = answer;
+  };
+  const mapSubscription = bus.subscribe('client', `${inbox}.map`, joiningParts(hearCurrent));
+  const send = (request: ManagerRequest, replyTo: string): void =>
+    bus.publish('client', managerSubject(cluster), Buffer.from(JSON.stringify(request)), { replyTo });
   try {
     for (let nextLogMs = clock.nowMs() + firstLogMs; outcome === undefined; ) {
-      bus.publish('client', managerSubject(cluster), Buffer.from(JSON.stringify(request)), { replyTo: inbox });
+      // The manager defers a name until gossip declares its node dead. If that node still runs, waiting is pointless.
+      if (current !== undefined) {
+        await name?.acquire(current);
+        name?.release();
+      } else if (name !== undefined && obstacle !== noManager) send({ op: 'map' }, `${inbox}.map`);
+      send({ op: 'join', node }, inbox);
       await pause(clock, askEveryMs);
       if (stopping?.aborted === true) throw new RingraftError('CLOSED', 'stopped before the cluster took it in');
       if (outcome === undefined && clock.nowMs() >= nextLogMs) {
@@ -54,6 +77,7 @@ export async function joinCluster({ bus, clock, logger, cluster, node, stopping 
     }
   } finally {
     subscription.unsubscribe();
+    mapSubscription.unsubscribe();
   }
   if (isRingraftError(outcome)) throw outcome;
   const { host, region } = outcome.nodes.find(({ id }) => id === node.id) ?? node;

@@ -7,6 +7,7 @@
  *    cluster.
  * 3. If a node that has never served exits because of its configuration or a locked directory, all nodes stop. After
  *    any other exit it is restarted with exponential backoff.
+ * 4. Once every node's latest start has been refused in that way, the supervisor exits too.
  */
 import { assertNever, Backoff, type Clock, type Logger, type NodeId, type Timer } from '../../base/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
@@ -22,6 +23,8 @@ const maxStatusMs = 800;
 
 /** A process's exit code, or the signal that ended it. */
 export type Ending = number | NodeJS.Signals;
+
+const isRefusal = (ending: Ending): ending is number => ending === exitCodes.usage || ending === exitCodes.locked;
 
 export type ChildEvents = { onWord(word: ChildMessage): void; onEnd(ending: Ending): void };
 export type Child = { readonly pid: number | undefined; signal(signal: NodeJS.Signals): void; askForStatus(): void };
@@ -43,6 +46,8 @@ type Slot = {
   retries: number;
   hasServed: boolean;
   hasLeft: boolean;
+  /** The node last exited because of its configuration, its directory or its name, and has not served since. */
+  isRefused: boolean;
   /** The callers that wait for the node's status. They share one request. */
   readonly askers: Set<(status: NodeStatus | undefined) => void>;
 };
@@ -57,7 +62,14 @@ export class Supervisor {
     private readonly parts: SupervisorParts,
     members: readonly Member[],
   ) {
-    const fresh = { child: undefined, restart: undefined, retries: 0, hasServed: false, hasLeft: false };
+    const fresh = {
+      child: undefined,
+      restart: undefined,
+      retries: 0,
+      hasServed: false,
+      hasLeft: false,
+      isRefused: false,
+    };
     this.places = members.map((member) => ({ ...fresh, member, askers: new Set() }));
   }
 
@@ -130,6 +142,7 @@ export class Supervisor {
         if (place.member.role === 'first' && !place.hasServed && !this.isStopping)
           for (const other of this.places) if (other.member.role === 'new') this.start(other);
         place.hasServed = true;
+        place.isRefused = false;
         return;
       default:
         assertNever(word, 'word of a child');
@@ -140,6 +153,8 @@ export class Supervisor {
     const { clock, logger } = this.parts;
     const fields = { process: place.member.nodeId, ending };
     place.child = undefined;
+    place.isRefused = isRefusal(ending);
+    const areAllRefused = this.places.every(({ isRefused, hasLeft }) => isRefused || hasLeft);
     for (const answer of place.askers) answer(undefined);
     if (this.isStopping) {
       // A process that has just started has no signal handler yet, and nothing to clean up.
@@ -147,7 +162,7 @@ export class Supervisor {
       if (!isClean) logger.error(fields, 'a process did not stop cleanly');
       if (!isClean && this.exitCode === exitCodes.stopped) this.exitCode = exitCodes.error;
       this.endIfAlone();
-    } else if (!place.hasServed && (ending === exitCodes.usage || ending === exitCodes.locked)) {
+    } else if (isRefusal(ending) && (!place.hasServed || areAllRefused)) {
       logger.error(fields, 'a process cannot start: stopping the others');
       this.exitCode = ending;
       this.stop();

@@ -11,3 +11,4 @@ export type { Work } from './operations/work-meter.js';
 export type { DirectoryLevel } from './replicas/directory-level.js';
 export { hasUsableState } from './replicas/forced-replicas.js';
 export { type LogFacts, logFacts } from './replicas/log-facts.js';
+export * from './replicas/superseded-error.js';

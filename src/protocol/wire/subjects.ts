@@ -61,3 +61,7 @@ export const mapChangeSubject = (cluster: string): string => `_kv.${cluster}.map
 export const generationSubject = (cluster: string): string => `_kv.${cluster}.generation.ask`;
 /** The nodes of a recovered cluster announce their generation (the number of forced recoveries) here. */
 export const generationAnnouncementSubject = (cluster: string): string => `_kv.${cluster}.generation.now`;
+/** The processes that have or want a node's name send their claims here. */
+export const nameSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.name.${node}`;
+/** Every running node forwards these claims to `nameSubject`. */
+export const nameRelaySubject = (cluster: string, node: NodeId | '*'): string => `_kv.${cluster}.namerelay.${node}`;

@@ -1,6 +1,7 @@
 /**
  * The node's own metadata, stored in the same engine as its shards: the progress of its first start, the cluster map,
- * and its incarnation number together with `logMarkBase`. Each is one record, and each write is synced.
+ * and its incarnation number together with `logMarkBase` and the directory's id. Each is one record, and each write is
+ * synced.
  */
 import { type Clock, systemShardId } from '../../base/index.js';
 import type { Engine } from '../engine/index.js';
@@ -15,6 +16,7 @@ const incarnationEpochSeconds = 1_577_836_800;
 const bootstrapMark = 2;
 const startedMark = 1;
 const incarnationRecordBytes = 12;
+const directoryIdBytes = 8;
 
 /**
  * A *log mark* is a counter that grows with every synced log write, by which peers detect a rolled-back disk. This is
@@ -24,8 +26,12 @@ export const logMarksPerIncarnation = 2 ** 20;
 /** A log mark (the node's counter of synced log writes) above those of all earlier incarnations. */
 export const firstLogMarkOf = (incarnation: number): number => incarnation * logMarksPerIncarnation;
 
-/** `logMarkBase` is absent in records that release 0.1 or 0.2 wrote. */
-type IncarnationRecord = { readonly incarnation: number; readonly logMarkBase?: number };
+/** `logMarkBase` is absent in records that release 0.1 or 0.2 wrote, and `directoryId` in those before 0.4. */
+type IncarnationRecord = {
+  readonly incarnation: number;
+  readonly logMarkBase?: number;
+  readonly directoryId?: string | undefined;
+};
 
 export class NodeMetadata {
   constructor(
@@ -62,45 +68,48 @@ export class NodeMetadata {
   /**
    * Allocates the next incarnation number (u32), which is above all earlier ones and durable before it is used. It
    * follows the wall clock in seconds if that is higher, so that a node whose directory was wiped does not restart at
-   * 1.
+   * 1. A directory without an id gets `directoryId`, which is 16 hex digits.
    */
-  async nextIncarnation(): Promise<number> {
-    const last = await this.readIncarnation();
+  async nextIncarnation(directoryId?: string): Promise<number> {
+    const last = await this.lastIncarnation();
     const seconds = Math.floor(this.clock.wallMs() / 1000) - incarnationEpochSeconds;
     const incarnation = Math.max(last.incarnation + 1, Math.min(seconds, 0xf000_0000));
-    await this.writeIncarnation({ ...last, incarnation });
+    await this.writeIncarnation({ directoryId, ...last, incarnation });
     return incarnation;
   }
 
   /** Records an incarnation that the disk has lost, so that the next one gets a higher number. */
   async noteIncarnation(incarnation: number): Promise<void> {
-    await this.writeIncarnation({ ...(await this.readIncarnation()), incarnation });
+    await this.writeIncarnation({ ...(await this.lastIncarnation()), incarnation });
   }
 
   /** What the node adds to the number of its log's last batch to get its log mark (src/node/multiraft/replicas/rollback-watch.ts). */
   async logMarkBase(): Promise<number> {
-    return (await this.readIncarnation()).logMarkBase ?? 0;
+    return (await this.lastIncarnation()).logMarkBase ?? 0;
   }
 
   async noteLogMarkBase(logMarkBase: number): Promise<void> {
-    await this.writeIncarnation({ ...(await this.readIncarnation()), logMarkBase });
+    await this.writeIncarnation({ ...(await this.lastIncarnation()), logMarkBase });
   }
 
-  private async readIncarnation(): Promise<IncarnationRecord> {
+  /** The incarnation is 0 if the node has never run on this directory. */
+  async lastIncarnation(): Promise<IncarnationRecord> {
     const record = await this.read(SystemKind.Incarnation);
     const incarnation = record?.readUInt32BE(0) ?? 0;
     if (record === undefined || record.length < incarnationRecordBytes) return { incarnation };
-    return { incarnation, logMarkBase: Number(record.readBigUInt64BE(4)) };
+    const directoryId = record.toString('hex', incarnationRecordBytes, incarnationRecordBytes + directoryIdBytes);
+    return { incarnation, logMarkBase: Number(record.readBigUInt64BE(4)), ...(directoryId !== '' && { directoryId }) };
   }
 
   private writeIncarnation({
     incarnation,
     logMarkBase = firstLogMarkOf(incarnation),
+    directoryId = '',
   }: IncarnationRecord): Promise<void> {
     const record = Buffer.alloc(incarnationRecordBytes);
     record.writeUInt32BE(incarnation);
     record.writeBigUInt64BE(BigInt(logMarkBase), 4);
-    return this.write(SystemKind.Incarnation, record);
+    return this.write(SystemKind.Incarnation, Buffer.concat([record, Buffer.from(directoryId, 'hex')]));
   }
 
   private async read(kind: SystemKind): Promise<Buffer | undefined> {

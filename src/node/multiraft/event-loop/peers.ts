@@ -85,6 +85,8 @@ export type PeersMemory = {
   onMarks(from: NodeId, marks: LogCounters): void;
   /** Called when the peer knows a greater incarnation of this node, and so drops everything that this one sends. */
   onHigherIncarnation(from: NodeId, incarnation: number): void;
+  /** Called instead if the peer addressed this incarnation before, so the greater one is a second process. */
+  onSuperseded(from: NodeId): void;
 };
 
 export type PeersOptions = Pick<HostOptions, 'cluster' | 'nodeId' | 'incarnation'> & {
@@ -402,10 +404,8 @@ export class RaftPeers {
     if (logMark > marks.heardLogMark) marks.heardLogMark = logMark;
     const { incarnation } = this.options;
     if (toIncarnation === incarnation) link.knowsThisIncarnation = true;
-    // If the peer has already addressed this incarnation, the higher one is a second process with this node's name.
-    // This node must not restart with a still higher incarnation to displace it.
-    else if (toIncarnation > incarnation && !link.knowsThisIncarnation)
-      this.memory?.onHigherIncarnation(link.nodeId, toIncarnation);
+    else if (toIncarnation > incarnation && link.knowsThisIncarnation) this.memory?.onSuperseded(link.nodeId);
+    else if (toIncarnation > incarnation) this.memory?.onHigherIncarnation(link.nodeId, toIncarnation);
     return toIncarnation === 0 || toIncarnation === incarnation;
   }
 }

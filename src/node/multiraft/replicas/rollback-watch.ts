@@ -27,6 +27,7 @@ import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { Replicas } from './replicas.js';
+import { SupersededError } from './superseded-error.js';
 
 export type RollbackWatchParts = {
   readonly clock: Clock;
@@ -99,6 +100,11 @@ export class RollbackWatch implements RollbackPort {
       'another node knows a later incarnation of this node than its disk does: restarting with a higher incarnation',
     );
     notebook.noteIncarnation(incarnation).then(restart, (error: unknown) => groups.fail(error));
+  }
+
+  onSuperseded(from: NodeId): void {
+    const { groups, options } = this.parts;
+    groups.fail(new SupersededError(options.nodeId, `another process, which ${from} has heard from`));
   }
 
   /** Hot path. */

@@ -32,7 +32,8 @@ async function begin(origin: Origin, highestLevel: number, saved?: ClusterMap): 
       if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify({ map: risen })));
     });
   }
-  const parts = { bus, clock, logger: silentLogger, notebook, directoryLevel };
+  const name = { acquire: async () => {}, release: () => {} };
+  const parts = { name, bus, clock, logger: silentLogger, notebook, directoryLevel };
   const begun = beginningOf(parts, { cluster: 'test', nodeId: n1, origin, highestLevel });
   try {
     await clock.until(begun);

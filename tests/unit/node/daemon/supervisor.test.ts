@@ -71,6 +71,18 @@ test('an invalid configuration stops all children at startup, and none later', a
   t.deepEqual(late.since(), ['start p1']);
 });
 
+test('the supervisor exits once other processes have the names of all its nodes', async (t) => {
+  const { clock, supervisor, child, ended } = fixture('first', 'joined');
+  for (const name of ['p1', 'p2']) child(name).onWord({ type: 'serving' });
+  child('p1').onEnd(3);
+  await clock.advance(250);
+  child('p1').onWord({ type: 'serving' });
+  child('p2').onEnd(3);
+  t.false(supervisor.isStopping);
+  child('p1').onEnd(3);
+  t.is(await clock.until(ended), 3);
+});
+
 test('a stop restarts no child, and its exit code reports a failed child', async (t) => {
   for (const [ending, exitCode] of [
     [0, 0],

@@ -1,0 +1,153 @@
+/**
+ * Goal: a second process with a running node's name is refused and displaces nothing. If it has taken the name of a
+ * silent node, that node exits when it returns.
+ * Method: simulated clusters with a second machine for one node id, under the checks of `cluster-scenario.ts`.
+ */
+import test from '#ava';
+import { isRingraftError } from '../../src/base/index.js';
+import { isSupersededError } from '../../src/node/cluster/index.js';
+import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
+import { keys, replicasOf, story, threeOf } from './older-disk-stories.js';
+import type { SimNode } from './sim-node.js';
+
+const isRefusal = (error: unknown): boolean => isRingraftError(error, 'LOCKED');
+const stateOf = (node: SimNode) => [node.host?.status.incarnation, replicasOf(node)];
+
+function start(node: SimNode): void {
+  node.isRetired = false;
+  node.start();
+}
+
+async function refusalOf(s: ClusterScenario, node: SimNode): Promise<string> {
+  node.mayExitWith = isRefusal;
+  start(node);
+  await s.until(() => !node.isUp || node.isServing, 10_000, `${node.name} is refused`);
+  return node.refusal ?? 'it serves';
+}
+
+function separate({ cluster }: ClusterScenario, one: SimNode, other: SimNode): void {
+  cluster.network.cut(one.name, other.name, 0);
+  cluster.network.cut(other.name, one.name, 0);
+}
+
+/** Tells the checkers that the node's name legitimately passes to the other machine. */
+function expectTakeover({ cluster }: ClusterScenario, node: SimNode, successor: SimNode): void {
+  cluster.replaceWith(successor);
+  cluster.truth.olderDisks.add(node.id);
+  for (const each of [node, ...cluster.nodes]) each.expectsOlderDisks = true;
+  node.mayExitWith = isSupersededError;
+}
+
+for (const [what, options, id] of [
+  ['a founding node', {}, 'n1'],
+  ['a node that joined', { founders: 1, spares: 1, replication: 1 }, 'n2'],
+  ['the only node', { founders: 1, replication: 1 }, 'n1'],
+] as const) {
+  test(
+    `an empty disk, a clone and an older copy are refused beside ${what}`,
+    story(options, async (t, s) => {
+      const node = s.node(id);
+      node.start();
+      await s.rest(`${id} is a member`, 20_000, () => node.isServing);
+      const older = s.cluster.duplicate(node, 'cloned');
+      await s.fill(keys);
+      const before = [s.map.epoch, stateOf(node)];
+      const empty = s.cluster.duplicate(node, 'empty');
+      t.regex(
+        await refusalOf(s, empty),
+        new RegExp(`^node ${id} of cluster sim is already running as process 1 on ${id}\\. Stop`),
+      );
+      t.is(empty.lastMap, undefined);
+      for (const copy of [older, s.cluster.duplicate(node, 'cloned')])
+        t.regex(await refusalOf(s, copy), /is a copy of the other/);
+      await s.run(300);
+      t.deepEqual([s.map.epoch, stateOf(node)], before);
+    }),
+  );
+}
+
+for (const founders of [1, 3]) {
+  test(
+    `of two processes that bootstrap a cluster of ${founders} under one name, one goes on`,
+    clusterScenario({ founders, replication: founders, shards: 1 }, async (t, s) => {
+      const pair = [s.node('n1'), s.cluster.duplicate(s.node('n1'), 'empty')] as const;
+      for (const node of pair) node.mayExitWith = isRefusal;
+      for (const node of [...s.cluster.founders, ...pair]) node.start();
+      await s.until(() => pair.some(({ isServing }) => isServing), 5000, 'one of them starts');
+      await s.until(() => pair.some(({ isUp }) => !isUp), 1000, 'one of them is refused');
+      if (pair[1].isUp) s.cluster.replaceWith(pair[1]);
+      await s.begin();
+      t.is(pair.filter(({ isUp }) => isUp).length, 1);
+    }),
+  );
+}
+
+for (const [silence, disk] of [
+  ['paused', 'empty'],
+  ['cut off', 'cloned'],
+] as const) {
+  test(
+    `a node that was ${silence} while a process on its ${disk} disk took over exits, and is refused from then on`,
+    story({}, async (t, s) => {
+      const [node] = threeOf(s);
+      const successor = s.cluster.duplicate(node, disk);
+      await s.fill(keys);
+      await s.run(1000);
+      if (silence === 'paused') node.life?.pause();
+      else s.isolate([node.name], 0);
+      expectTakeover(s, node, successor);
+      successor.start();
+      await s.rest('the successor is rebuilt', 30_000, () => successor.isServing);
+      await s.put('later', 'after the takeover');
+      const before = stateOf(successor);
+      s.mend();
+      // From here on the two learn of each other only through their peers.
+      separate(s, node, successor);
+      node.life?.resume();
+      await s.until(() => !node.isUp, 300, 'the superseded node exits');
+      t.regex(node.refusal ?? '', /^node n1 has been superseded/);
+      t.regex(await refusalOf(s, node), /already running as process 1 on n1-2/);
+      t.deepEqual(stateOf(successor), before);
+    }),
+  );
+}
+
+test(
+  'a node exits although its successor has gone again, and takes part after a restart',
+  story({}, async (t, s) => {
+    const [node] = threeOf(s);
+    const successor = s.cluster.duplicate(node, 'empty');
+    await s.run(1000);
+    s.isolate([node.name], 0);
+    expectTakeover(s, node, successor);
+    successor.start();
+    await s.rest('the successor is rebuilt', 30_000, () => successor.isServing);
+    await s.fill(keys);
+    successor.crash(true);
+    s.mend();
+    await s.until(() => !node.isUp, 300, 'the superseded node exits');
+    s.cluster.replaceWith(node);
+    start(node);
+    await s.rest('the old directory is rebuilt');
+    s.node('n2').crash(false);
+    await s.expectFilled(t, keys);
+  }),
+);
+
+test(
+  'a decommissioned node keeps running until a new node joins under its name',
+  story({ founders: 1, spares: 1, replication: 1 }, async (t, s) => {
+    const node = s.node('n2');
+    node.start();
+    await s.rest('n2 is a member', 20_000, () => node.isServing);
+    await s.ask({ op: 'drain', node: node.id });
+    await s.rest('n2 is drained');
+    await s.ask({ op: 'decommission', node: node.id });
+    await s.run(2000);
+    t.true(node.isUp);
+    const successor = s.cluster.duplicate(node, 'empty');
+    expectTakeover(s, node, successor);
+    successor.start();
+    await s.until(() => successor.isServing && !node.isUp, 10_000, 'the new node has the name');
+  }),
+);

@@ -144,6 +144,8 @@ export const featureLevels = {
   mirrorSplits: 15,
   /** The cluster map may be larger than a NATS message, and its changes are then announced in parts. */
   largeMaps: 15,
+  /** The subjects between nodes contain the cluster id, and founding nodes agree on that id before they start. */
+  scopedSubjects: 16,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

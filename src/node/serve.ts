@@ -110,7 +110,8 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   stops.push(() => name.release());
   const connected = { ...context, bus, name };
 
-  const sibling = siblingOf(connected, storage);
+  let clusterBus = bus;
+  const sibling = siblingOf(context, storage, () => clusterBus);
   const followWish = (): void => void sibling?.followWish(() => parent?.tellLeft());
   const origin = sibling === undefined ? ownOrigin(setting) : await sibling.origin(() => ownOrigin(setting));
   if (origin === undefined) return followWish();
@@ -121,6 +122,7 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   // The last spans are exported after everything else, because the collector may be slow.
   stops.unshift(() => tracer?.stop());
   const node = await startNode({ ...connected, tracer }, opened, storage, origin, beginning);
+  clusterBus = node.bus;
   let services: Services | undefined;
   stops.push(() => services?.client.close());
   stops.push(() => node.stop());
@@ -135,7 +137,8 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   });
 
   const ports: ServicePorts = {
-    ...{ bus, clock, logger, stopping, tracer },
+    ...{ clock, logger, stopping, tracer },
+    bus: node.bus,
     random: systemRandom,
     connectRemote: (from, onFailing) => connectForChanges(remoteOf(config, from), onFailing),
     connectLeaf: () => connectLeaf(connected),
@@ -232,9 +235,9 @@ function checkMaxPayload(bus: Bus): void {
 }
 
 /** Returns undefined unless this node is an additional process of a multi-process kvd. */
-function siblingOf(context: Connected, { notebook }: Storage): Sibling | undefined {
-  const { first, config, bus, clock, logger, stopping } = context;
-  const connect = () => connectClient(bus, { cluster: config.cluster, clock });
+function siblingOf(context: Context, { notebook }: Storage, bus: () => Bus): Sibling | undefined {
+  const { first, config, clock, logger, stopping } = context;
+  const connect = () => connectClient(bus(), { cluster: config.cluster, clock });
   return first === undefined ? undefined : new Sibling({ clock, logger, stopping, connect, notebook }, context);
 }
 
@@ -251,7 +254,10 @@ function enterCluster(
   const { flags, config, nodeId, directoryLevel, bus, clock, logger, stopping } = context;
   const { hasData } = logFacts(wal);
   const parts = { bus, clock, logger, notebook, directoryLevel, hasData, stopping, name: context.name };
-  const asked = beginningOf(parts, { cluster: config.cluster, nodeId, origin, highestLevel: flags.maxLevel });
+  const asked = beginningOf(
+    { ...parts, random: systemRandom },
+    { cluster: config.cluster, nodeId, origin, highestLevel: flags.maxLevel },
+  );
   return asked.catch((error: unknown) => {
     if (isRingraftError(error, 'CLOSED')) return undefined;
     throw error;

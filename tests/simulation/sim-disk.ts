@@ -3,7 +3,7 @@
  * crash loses exactly what was not durable. A process crash keeps what was handed to the operating system.
  */
 import { firstFeatureLevel } from '../../src/base/index.js';
-import type { DirectoryLevel, DiskSpace } from '../../src/node/multiraft/index.js';
+import type { DiskSpace } from '../../src/node/multiraft/index.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
 import type { SnapshotFiles, StagedSnapshot } from '../../src/storage/state-machine/index.js';
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
@@ -143,20 +143,6 @@ export class Machine {
   /** The level in `identity.json`. */
   get markedLevel(): number {
     return JSON.parse(this.identity ?? '{}').formatVersion ?? firstFeatureLevel;
-  }
-
-  get directoryLevel(): DirectoryLevel {
-    const machine = this;
-    return {
-      get current() {
-        return machine.markedLevel;
-      },
-      raise: async (level) => {
-        if (level <= machine.markedLevel) return;
-        await machine.soon();
-        machine.identity = JSON.stringify({ formatVersion: Math.max(machine.markedLevel, level) });
-      },
-    };
   }
 
   private forget(key: Buffer): void {

@@ -20,6 +20,7 @@ import {
   NameClaim,
   type Origin,
 } from '../../src/node/cluster/index.js';
+import { type ClaimedDirectory, claimDataDirectory } from '../../src/node/daemon/identity.js';
 import { type DiskSpace, DiskSpaceMonitor, Host, type HostOptions, LocalMap } from '../../src/node/multiraft/index.js';
 import { type ClusterMap, generationOf } from '../../src/protocol/wire/index.js';
 import { type Engine, WaitingEngine } from '../../src/storage/engine/index.js';
@@ -108,6 +109,7 @@ export class SimNode {
   readonly clockFault: ClockFault = { rate: 1, wallOffsetMs: 0 };
   life: Life | undefined;
   endpoint: Endpoint | undefined;
+  directory: ClaimedDirectory | undefined;
   host: Host | undefined;
   store: StateMachine | undefined;
   objects: StateMachine | undefined;
@@ -220,6 +222,9 @@ export class SimNode {
     const { clock } = life;
     const onFatal = (error: unknown): void => this.onFatal(life, error);
     const log = { directory: '/log', segmentBytes, clock };
+    const identity = { cluster: map.cluster, nodeId: this.id };
+    const directoryLevel = await claimDataDirectory('/', identity, this.machine.identityFile);
+    this.directory = directoryLevel;
     const diskSpace = await this.startDiskSpaceMonitor(life);
     const { indexes } = this.parts;
     const tree = indexes?.watchEngine(this, this.machine.store) ?? this.machine.store;
@@ -268,7 +273,6 @@ export class SimNode {
       this.lastMap = decodeSavedMap(bytes);
       this.parts.managed?.onMapSaved(this.id, this.lastMap);
     };
-    const { directoryLevel } = this.machine;
     const parts = {
       clock,
       random,
@@ -297,7 +301,7 @@ export class SimNode {
     if (life.isDead) return;
     this.cluster = cluster;
     this.host = host;
-    this.services = new NodeServices(host, parts, options);
+    this.services = new NodeServices(host, { ...parts, bus: cluster?.bus ?? bus }, options);
     this.store = store;
     this.objects = objects;
     this.engine = engine;
@@ -318,7 +322,7 @@ export class SimNode {
     { clock }: Life,
     diskSpace: DiskSpaceMonitor,
   ): Promise<Engine> {
-    const { values: disk, directoryLevel } = this.machine;
+    const { values: disk } = this.machine;
     const engine = new SeparatingEngine({
       ...{
         tree,
@@ -330,7 +334,7 @@ export class SimNode {
         limits,
         compression,
       },
-      maySeparate: () => supports(directoryLevel.current, 'valueFiles'),
+      maySeparate: () => supports(this.machine.markedLevel, 'valueFiles'),
       hasSpaceFor: (bytes) => diskSpace.hasSpaceFor(bytes),
       isLowOnSpace: () => diskSpace.state !== 'roomy',
     });

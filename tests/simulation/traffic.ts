@@ -9,7 +9,7 @@ export type RaftPassage = { readonly from: string; readonly to: string; readonly
 
 /** The kind of a message is the third token of its subject: `raft`, `snap`, `node`, `admin`, `map` or `inbox`. */
 const kindOf = (subject: string): string =>
-  subject.startsWith('_INBOX.') ? 'inbox' : (subject.split('.')[2] ?? subject);
+  subject.startsWith('_INBOX.') ? 'inbox' : (subject.split(/[.@]/)[2] ?? subject);
 
 export class Traffic {
   readonly byLane: Record<Lane, number> = { raft: 0, snapshot: 0, client: 0 };

@@ -17,19 +17,32 @@
  *    bootstraps. If this holds for all founding nodes, no node can serve a map, so it continues with the founding map
  *    and its log, which contains the latest map.
  */
-import { type Clock, emptyBytes, type Logger, type NodeId, pause, RingraftError } from '../../base/index.js';
+import {
+  type Clock,
+  emptyBytes,
+  type Logger,
+  type NodeId,
+  newestFeatureLevel,
+  pause,
+  type Random,
+  RingraftError,
+  supports,
+} from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
   type AdminAnswer,
   adminSubject,
   type ClusterMap,
   errorAnswer,
-  type FoundingState,
+  type FoundingAnswer,
+  isForeignMap,
   joiningParts,
   mapSubject,
   withWholeBuckets,
 } from '../../protocol/wire/index.js';
 import type { FirstStart } from '../../storage/state-machine/index.js';
+import { type DirectoryMarks, foreignDirectory, ownSubject, scopeOf } from './directory-marks.js';
+import { FoundingId } from './founding-id.js';
 import { FoundingStates } from './founding-states.js';
 import { shardOverflow } from './map-size.js';
 
@@ -50,6 +63,10 @@ export type BootstrapParts = {
   readonly hasData?: boolean;
   /** The map computed from the configuration, with epoch 0. */
   readonly founding: ClusterMap;
+  readonly directory?: DirectoryMarks;
+  /** Generates the cluster id. Without it, the node bootstraps as release 0.3 does. */
+  readonly random?: Random;
+  readonly highestLevel?: number | undefined;
   readonly stopping?: AbortSignal;
 };
 
@@ -59,7 +76,7 @@ export type BootstrapParts = {
  */
 export async function decideBeginning(parts: BootstrapParts): Promise<BootstrapResult> {
   const { reached, founding } = parts;
-  if (reached !== 'none') return { map: founding, mayFound: reached === 'begun' };
+  if (reached !== 'none') return { map: withId(founding, scopeOf(parts.directory)), mayFound: reached === 'begun' };
   const inquiry = new ClusterDiscovery(parts);
   try {
     const beginning = await inquiry.run();
@@ -71,7 +88,11 @@ export async function decideBeginning(parts: BootstrapParts): Promise<BootstrapR
   }
 }
 
+const withId = (map: ClusterMap, foundingId: string | undefined): ClusterMap =>
+  foundingId === undefined ? map : { ...map, foundingId };
+
 class ClusterDiscovery {
+  private readonly id: FoundingId;
   private readonly states: FoundingStates;
   private readonly inbox: string;
   private readonly subscriptions;
@@ -80,8 +101,10 @@ class ClusterDiscovery {
   private isMapMissing = false;
 
   constructor(private readonly parts: BootstrapParts) {
-    const { bus, founding, nodeId } = parts;
-    this.states = new FoundingStates(bus, founding, nodeId);
+    const { bus, founding, nodeId, random, highestLevel = newestFeatureLevel } = parts;
+    this.states = new FoundingStates(bus, founding, nodeId, (response) => this.isForeignResponse(response));
+    const mayHaveId = supports(Math.min(highestLevel, founding.settings.level || highestLevel), 'scopedSubjects');
+    this.id = new FoundingId(founding, nodeId, this.states.responses, mayHaveId ? random : undefined);
     this.inbox = bus.newInbox();
     this.subscriptions = [
       bus.subscribe('client', adminSubject(founding.cluster, nodeId), (message) => this.tell(message)),
@@ -106,7 +129,7 @@ class ClusterDiscovery {
       if (decided !== undefined) return decided;
       word.say('waiting for the other founding nodes to confirm that no cluster exists yet');
       this.states.ask();
-      bus.publish('client', mapSubject(founding.cluster), emptyBytes, { replyTo: this.inbox });
+      bus.publish('client', ownSubject(mapSubject(founding.cluster), this.scope), emptyBytes, { replyTo: this.inbox });
       await pause(clock, askEveryMs);
       if (stopping?.aborted === true)
         throw new RingraftError('CLOSED', 'stopped before it was certain what to begin with');
@@ -114,8 +137,8 @@ class ClusterDiscovery {
   }
 
   private decide(): BootstrapResult | undefined {
-    const { founding, nodeId, logger, hasData = false } = this.parts;
-    if (this.map !== undefined) {
+    const { founding, nodeId, logger, directory, hasData = false } = this.parts;
+    if (this.map !== undefined && !this.isForeign(this.map)) {
       logger.warn(
         { epoch: this.map.epoch },
         `cluster ${founding.cluster} exists; ${nodeId} has no data and starts empty`,
@@ -124,16 +147,38 @@ class ClusterDiscovery {
     }
     if (hasData) {
       const isAsked = this.isMapMissing && this.states.isEach((state) => state !== 'new');
-      return isAsked ? { map: founding, mayFound: false } : undefined;
+      return isAsked ? { map: withId(founding, scopeOf(directory)), mayFound: false } : undefined;
     }
     const isNew = this.isMapMissing && this.states.isEach((state) => state !== 'established');
-    return isNew ? { map: founding, mayFound: true } : undefined;
+    const id = isNew ? this.id.decide() : null;
+    if (id === null) return undefined;
+    if (directory?.clusterId !== undefined && directory.clusterId !== id)
+      throw new RingraftError('CONFIG', foreignDirectory(founding.cluster, directory.clusterId));
+    return { map: withId(founding, id), mayFound: true };
+  }
+
+  /** The id of this node's cluster, if that is known to use scoped subjects. */
+  private get scope(): string | undefined {
+    return scopeOf(this.parts.directory) ?? this.id.heard;
+  }
+
+  private isForeignResponse({ founding, clusterId }: FoundingAnswer): boolean {
+    return founding === 'established' && this.scope !== undefined && clusterId !== this.scope;
+  }
+
+  /** An empty node that knows no id takes any map. */
+  private isForeign(map: ClusterMap): boolean {
+    const ownId = this.parts.directory?.clusterId ?? this.id.heard;
+    return (ownId !== undefined || this.parts.hasData === true) && isForeignMap(map, ownId);
   }
 
   /** Responds to the same inquiry from another founding node. */
   private tell({ payload, replyTo }: BusMessage): void {
     if (replyTo === undefined) return;
-    const answer = bootstrapResponse(payload, this.parts.hasData ? 'established' : 'new');
+    const own: FoundingAnswer = this.parts.hasData
+      ? { founding: 'established', clusterId: this.parts.directory?.clusterId }
+      : { founding: 'new', clusterId: this.id.reported };
+    const answer = bootstrapResponse(payload, own);
     this.parts.bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
   }
 
@@ -197,13 +242,13 @@ class WaitLogger {
   }
 }
 
-function bootstrapResponse(payload: Buffer, founding: FoundingState): AdminAnswer {
+function bootstrapResponse(payload: Buffer, own: FoundingAnswer): AdminAnswer {
   let op: unknown;
   try {
     op = (JSON.parse(payload.toString()) as { op?: unknown }).op;
   } catch {
     op = undefined;
   }
-  if (op === 'founding') return { founding };
+  if (op === 'founding') return own;
   return errorAnswer(new RingraftError('NO_LEADER', 'this node is only beginning'));
 }

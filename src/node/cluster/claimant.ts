@@ -1,6 +1,7 @@
 /** What a process reports about itself when it claims a node's name, and how two such processes compare. */
 import {
   type ClusterMap,
+  clusterIdOf,
   generationOf,
   isCount,
   isFlag,
@@ -61,7 +62,7 @@ export function decodeClaim(payload: Buffer): Claim | undefined {
 }
 
 export const positionIn = (map: ClusterMap): ClusterPosition => ({
-  clusterId: map.lineage?.cluster,
+  clusterId: clusterIdOf(map),
   generation: generationOf(map),
   epoch: map.epoch,
 });

@@ -2,18 +2,10 @@
  * A node of a self-managing cluster: the Raft host plus its cluster duties. It determines the map to start from, starts
  * the host, follows the cluster map, runs failure detection, and runs the manager while it leads the system shard.
  */
-import {
-  type Clock,
-  type Logger,
-  type NodeId,
-  newestFeatureLevel,
-  RingraftError,
-  type Timer,
-} from '../../base/index.js';
+import { type Clock, type Logger, type NodeId, newestFeatureLevel, type Random, type Timer } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
-  levelOf,
   type ManagerRequest,
   type MapShard,
   managerSubject,
@@ -30,6 +22,8 @@ import {
   SupersededError,
 } from '../multiraft/index.js';
 import { type BootstrapResult, decideBeginning } from './bootstrap.js';
+import { admitMap } from './directory-marks.js';
+import { FencedBus } from './fenced-bus.js';
 import { checkConfiguration } from './founding-map.js';
 import { enterOrRefuse, exclusionOf, GenerationCheck, type GenerationParts, mayBeRecovered } from './generations.js';
 import { joinCluster, type NodeAttributes } from './joining.js';
@@ -76,6 +70,7 @@ export async function beginningOf(
     readonly bus: Bus;
     readonly clock: Clock;
     readonly logger: Logger;
+    readonly random?: Random;
     readonly notebook: NodeMetadata;
     readonly name: Pick<NameClaim, 'acquire' | 'release'>;
     /** The node's log has data, even if its state is empty. */
@@ -85,17 +80,17 @@ export async function beginningOf(
   },
   options: Pick<ClusterNodeOptions, 'cluster' | 'nodeId' | 'origin' | 'highestLevel'>,
 ): Promise<BootstrapResult> {
-  const { notebook, directoryLevel, name, ...asking } = parts;
+  const { notebook, directoryLevel, name, ...ports } = parts;
+  const asking = { ...ports, directory: directoryLevel, highestLevel: options.highestLevel };
   const { cluster, nodeId, origin } = options;
   const reached = await notebook.firstStart();
   const bytes = await notebook.savedMap();
   const saved = bytes === undefined ? undefined : await ofLatestGeneration(parts, nodeId, decodeSavedMap(bytes));
-  if (saved !== undefined) await admitLevel(saved, directoryLevel, options);
+  if (saved !== undefined) await admitMap(saved, directoryLevel, options);
   const join = async (standing: NodeAttributes): Promise<BootstrapResult> => {
     const map = await joinCluster({ ...asking, cluster, name, node: joinerOf(options, standing) });
     await name.acquire(map);
-    await admitLevel(map, directoryLevel, options);
-    await notebook.saveMap(encodeSavedMap(map));
+    await admitMap(map, directoryLevel, options, () => notebook.saveMap(encodeSavedMap(map)));
     return { map, mayFound: false };
   };
   // A node that is missing from its own saved map was decommissioned. Starting it to join makes it join anew.
@@ -118,9 +113,8 @@ export async function beginningOf(
     return join(origin.map.nodes.find(({ id }) => id === nodeId) as NodeAttributes);
   }
   await name.acquire(beginning.map);
-  await admitLevel(beginning.map, directoryLevel, options);
   // Persist the decision, so that a later change of the configuration is detected.
-  await notebook.saveMap(encodeSavedMap(beginning.map));
+  await admitMap(beginning.map, directoryLevel, options, () => notebook.saveMap(encodeSavedMap(beginning.map)));
   return beginning;
 }
 
@@ -135,23 +129,6 @@ async function ofLatestGeneration(
   if (later === undefined) return saved;
   await enterOrRefuse(nodeId, saved, later, (map) => parts.notebook.saveMap(encodeSavedMap(map)));
   return later;
-}
-
-/**
- * Marks the data directory with the map's feature level. This must happen before the map, or any record of that level,
- * is stored there. Throws CONFIG if this node does not support the level.
- */
-async function admitLevel(
-  map: ClusterMap,
-  directoryLevel: DirectoryLevel,
-  { highestLevel = newestFeatureLevel }: Pick<ClusterNodeOptions, 'highestLevel'>,
-): Promise<void> {
-  const level = levelOf(map);
-  if (level > highestLevel) {
-    const message = `cluster ${map.cluster} has feature level ${level}, this kvd speaks ${highestLevel}: start a newer version of it`;
-    throw new RingraftError('CONFIG', message);
-  }
-  await directoryLevel.raise(level);
 }
 
 const joinerOf = (
@@ -179,11 +156,13 @@ export class ClusterNode {
   private constructor(
     private readonly parts: ClusterNodeParts,
     private readonly options: ClusterNodeOptions,
+    /** Reaches only this cluster, unlike `parts.bus`. */
+    readonly bus: FencedBus,
     readonly host: Host,
     readonly detector: FailureDetector,
     private readonly recovery: RecoveryAgent,
   ) {
-    const { bus, clock, logger, directoryLevel, onFatal } = parts;
+    const { clock, logger, directoryLevel, onFatal } = parts;
     const { cluster, nodeId, highestLevel = newestFeatureLevel } = options;
     this.follower = new MapFollower({ bus, clock, logger, host, cluster, onFatal });
     const watch = watchOf(detector, clock);
@@ -217,16 +196,16 @@ export class ClusterNode {
     options: ClusterNodeOptions,
     beginning: BootstrapResult,
   ): Promise<ClusterNode> {
-    const { bus, clock, random, logger, notebook, directoryLevel } = parts;
+    const { clock, random, logger, notebook, directoryLevel } = parts;
     const { nodeId, cluster, gossip } = options;
     const { map, mayFound } = beginning;
     const incarnation = await parts.name.beginIncarnation();
     const saveMap = async (newer: ClusterMap): Promise<void> => {
-      await admitLevel(newer, directoryLevel, options);
-      await notebook.saveMap(encodeSavedMap(newer));
+      await admitMap(newer, directoryLevel, options, () => notebook.saveMap(encodeSavedMap(newer)));
     };
+    const bus = new FencedBus(parts.bus, clock, map, directoryLevel.clusterId);
     const host = await Host.start(
-      { ...parts, maps: new LocalMap(map), saveMap },
+      { ...parts, bus, maps: new LocalMap(map, directoryLevel.clusterId), saveMap },
       { ...options, incarnation, mayFound },
     );
     const detector = new FailureDetector(
@@ -234,7 +213,7 @@ export class ClusterNode {
       { ...gossip, cluster, nodeId, life: incarnation },
     );
     const recovery = new RecoveryAgent({ ...parts, host, nodeId, incarnation, saveMap });
-    const node = new ClusterNode(parts, options, host, detector, recovery);
+    const node = new ClusterNode(parts, options, bus, host, detector, recovery);
     node.run();
     return node;
   }
@@ -257,6 +236,7 @@ export class ClusterNode {
 
   private onMap(map: ClusterMap): void {
     const { detector, options } = this;
+    this.bus.onMap(map);
     const known = new Set(map.nodes.map(({ id }) => id));
     detector.expect([...known]);
     for (const { nodeId } of detector.members())
@@ -281,7 +261,7 @@ export class ClusterNode {
    * join.
    */
   private onRemoved({ epoch }: ClusterMap): void {
-    const { bus, clock, logger } = this.parts;
+    const { bus, clock, logger, directoryLevel: directory } = this.parts;
     const { cluster, origin } = this.options;
     logger.warn({ epoch }, 'this node has been removed from the cluster');
     if (this.membership === 'rejoining') return;
@@ -291,7 +271,7 @@ export class ClusterNode {
       return;
     }
     this.membership = 'rejoining';
-    joinCluster({ bus, clock, logger, cluster, node: joinerOf(this.options, origin) }).then(
+    joinCluster({ bus, clock, logger, cluster, directory, node: joinerOf(this.options, origin) }).then(
       (map) => this.host.adoptMap(map),
       (error: unknown) => this.parts.onFatal(error),
     );
@@ -299,7 +279,7 @@ export class ClusterNode {
 
   /** Returns false if the request is too large for a message. */
   private sendToManager(request: ManagerRequest): boolean {
-    const { bus } = this.parts;
+    const { bus } = this;
     const payload = Buffer.from(JSON.stringify(request));
     if (payload.length > bus.maxPayloadBytes) return false;
     bus.publish('client', managerSubject(this.options.cluster), payload);
@@ -369,6 +349,7 @@ export class ClusterNode {
     this.manager.stop();
     this.follower.stop();
     this.detector.stop();
+    this.bus.stop();
     await measuring;
   }
 }

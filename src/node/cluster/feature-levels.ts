@@ -10,14 +10,16 @@
  *    marked. A node that lost its disk after its first response was readmitted by nodes that were marked by then, and
  *    it marks its new directory before creating its first replica (`replica-repair.ts`).
  * 3. The level never decreases.
+ * 4. A cluster without an id first rises to the level that gives it one. Its nodes need the id for their subjects.
  */
-import { type Clock, firstFeatureLevel, lowest, type NodeId, type Timer } from '../../base/index.js';
+import { type Clock, firstFeatureLevel, levelFor, lowest, type NodeId, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
   type AdminAnswer,
   type AdminRequest,
   adminSubject,
   type ClusterMap,
+  clusterIdOf,
   type LevelView,
   levelOf,
   type NodeLevel,
@@ -130,6 +132,7 @@ export class FeatureLevels {
   /** The highest level that all nodes support and that the cluster setting `level` allows. */
   private nextGoal(map: ClusterMap): number {
     const levels = this.asked.map((node) => this.answers.get(node)?.level ?? firstFeatureLevel);
+    if (clusterIdOf(map) === undefined) levels.push(levelFor('lineage'));
     return lowest(levels, Math.min(this.parts.highestLevel, holdOf(map) ?? Number.POSITIVE_INFINITY));
   }
 

@@ -1,11 +1,18 @@
 /** Polls the other founding nodes for their bootstrap state. */
 import type { NodeId } from '../../base/index.js';
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
-import { type AdminRequest, adminSubject, type ClusterMap, type FoundingState } from '../../protocol/wire/index.js';
+import {
+  type AdminRequest,
+  adminSubject,
+  type ClusterMap,
+  type FoundingAnswer,
+  type FoundingState,
+  isClusterId,
+} from '../../protocol/wire/index.js';
 
 export class FoundingStates {
   /** The latest response of each node. */
-  private readonly states = new Map<NodeId, FoundingState>();
+  readonly responses = new Map<NodeId, FoundingAnswer>();
   private readonly others: readonly NodeId[];
   private readonly inbox: string;
   private readonly subscription: BusSubscription;
@@ -14,12 +21,14 @@ export class FoundingStates {
     private readonly bus: Bus,
     private readonly founding: ClusterMap,
     self: NodeId,
+    isForeign: (response: FoundingAnswer) => boolean = () => false,
   ) {
     this.others = founding.nodes.map(({ id }) => id).filter((id) => id !== self);
     this.inbox = bus.newInbox();
     this.subscription = bus.subscribe('client', `${this.inbox}.*`, ({ subject, payload, noResponders }) => {
-      const state = noResponders ? undefined : stateIn(payload);
-      if (state !== undefined) this.states.set(subject.slice(this.inbox.length + 1) as NodeId, state);
+      const response = noResponders ? undefined : responseIn(payload);
+      if (response === undefined || isForeign(response)) return;
+      this.responses.set(subject.slice(this.inbox.length + 1) as NodeId, response);
     });
   }
 
@@ -39,21 +48,22 @@ export class FoundingStates {
   /** Whether every other founding node has responded with a wanted state. */
   isEach(isWanted: (state: FoundingState) => boolean): boolean {
     return this.others.every((node) => {
-      const state = this.states.get(node);
+      const state = this.responses.get(node)?.founding;
       return state !== undefined && isWanted(state);
     });
   }
 
   /** The responses so far, for log messages. */
   get heard(): string {
-    return [...this.states].map(([node, state]) => `${node}: ${state}`).join(', ') || 'nobody';
+    return [...this.responses].map(([node, { founding }]) => `${node}: ${founding}`).join(', ') || 'nobody';
   }
 }
 
-function stateIn(payload: Buffer): FoundingState | undefined {
+function responseIn(payload: Buffer): FoundingAnswer | undefined {
   try {
-    const { founding } = JSON.parse(payload.toString()) as { founding?: unknown };
-    return founding === 'new' || founding === 'founding' || founding === 'established' ? founding : undefined;
+    const { founding, clusterId } = JSON.parse(payload.toString()) as Record<string, unknown>;
+    if (founding !== 'new' && founding !== 'founding' && founding !== 'established') return undefined;
+    return clusterId === null || isClusterId(clusterId) ? { founding, clusterId } : { founding };
   } catch {
     return undefined;
   }

@@ -3,15 +3,19 @@
  * it removed may come back and form a majority of the old Raft configurations. So a starting node asks for a later
  * generation before it votes or serves, and the nodes of a recovered cluster announce theirs. In a cluster that was
  * never recovered, no node listens for the request or announces anything.
+ *
+ * The subjects contain no cluster id, because a removed node may be of an older release. The map in a response has it.
  */
 import { type Clock, emptyBytes, type NodeId, pause, RingraftError, supports, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
+  clusterIdOf,
   generationAnnouncementSubject,
   generationOf,
   generationSubject,
   inParts,
+  isForeignMap,
   isLowerRank,
   isSuperseded,
   joiningParts,
@@ -23,6 +27,7 @@ import {
 import { checkMap } from './map-changes.js';
 
 const askEveryMs = 50;
+const maxForeignRanks = 64;
 const maxWaitMs = 1000;
 /**
  * A single "no responders" is not trusted, because a NATS server learns of subscriptions on other servers with a delay.
@@ -69,12 +74,11 @@ export async function enterOrRefuse(
   throw exclusionOf(nodeId, own, generationOf(later));
 }
 
-/** Returns the map in the response if it supersedes `own`, otherwise undefined. */
-function laterMapIn(payload: Buffer, own: ClusterMap): ClusterMap | undefined {
+function mapIn(payload: Buffer): ClusterMap | undefined {
   try {
     const map = withWholeBuckets(JSON.parse(payload.toString()) as ClusterMap);
     checkMap(map);
-    return isSuperseded(own, map) ? map : undefined;
+    return map;
   } catch {
     return undefined;
   }
@@ -86,7 +90,7 @@ export class GenerationCheck {
   constructor(private readonly parts: GenerationParts) {}
 
   /** Returns a map of a later generation than `own`, or undefined if no node sent one in time. */
-  async findLater(own: ClusterMap): Promise<ClusterMap | undefined> {
+  async findLater(own: ClusterMap, onForeign?: (map: ClusterMap) => void): Promise<ClusterMap | undefined> {
     const { bus, clock } = this.parts;
     const replyTo = bus.newInbox();
     let later: ClusterMap | undefined;
@@ -94,7 +98,9 @@ export class GenerationCheck {
     let wake = (): void => {};
     const hear = (message: BusMessage): void => {
       if (message.noResponders) noResponders++;
-      else later ??= laterMapIn(message.payload, own);
+      const map = message.noResponders ? undefined : mapIn(message.payload);
+      if (map !== undefined && isSuperseded(own, map)) later ??= map;
+      if (map !== undefined && isForeignMap(map, clusterIdOf(own))) onForeign?.(map);
       if (later !== undefined || noResponders >= noRespondersBelieved) wake();
     };
     const subscription = bus.subscribe('client', replyTo, joiningParts(hear));
@@ -126,6 +132,8 @@ export class GenerationWatch {
   private readonly subscriptions: BusSubscription[] = [];
   private timer: Timer | undefined;
   private isAsking = false;
+  /** The announcements of other clusters with the same name, which need not be asked again. */
+  private readonly foreign = new Set<string>();
 
   constructor(private readonly parts: GenerationWatchParts) {}
 
@@ -135,7 +143,7 @@ export class GenerationWatch {
     const rank = rankOf(map());
     this.subscriptions.push(
       bus.subscribe('client', generationAnnouncementSubject(cluster), ({ payload }) => {
-        if (isLowerRank(rank, decodeGeneration(payload))) void this.ask();
+        if (isLowerRank(rank, decodeGeneration(payload)) && !this.foreign.has(payload.toString())) void this.ask();
       }),
     );
     if (generationOf(map()) === 0) return;
@@ -165,8 +173,11 @@ export class GenerationWatch {
   private async ask(): Promise<void> {
     if (this.isAsking) return;
     this.isAsking = true;
+    const onForeign = (map: ClusterMap): void => {
+      if (this.foreign.size < maxForeignRanks) this.foreign.add(encodeGeneration(map).toString());
+    };
     // The bus is closed if the node stops meanwhile.
-    const later = await new GenerationCheck(this.parts).findLater(this.parts.map()).catch(() => undefined);
+    const later = await new GenerationCheck(this.parts).findLater(this.parts.map(), onForeign).catch(() => undefined);
     this.isAsking = false;
     if (later !== undefined && this.subscriptions.length > 0) this.parts.onLater(later);
   }

@@ -1,10 +1,12 @@
 /**
  * Gives the cluster and its buckets their random identities (docs/architecture.md, "Lineage"). Only the manager
- * generates them, and they take effect with a change of the map, so all nodes agree on them.
+ * generates them, and they take effect with a change of the map, so all nodes agree on them. A cluster that was
+ * bootstrapped with an id keeps it (`founding-id.ts`).
  */
 import { type Random, randomId, supports } from '../../base/index.js';
 import {
   type ClusterMap,
+  clusterIdOf,
   levelOf,
   type MapChange,
   type MapLineage,
@@ -24,7 +26,7 @@ export function drawIdentities(map: ClusterMap, random: Random): Drawn {
   const lacking = map.buckets.filter(({ id }) => lineage?.buckets[id] === undefined);
   if (lineage !== undefined && lacking.length === 0) return undefined;
   const draw = (): string => randomId(random).toString('hex');
-  return { cluster: lineage?.cluster ?? draw(), buckets: Object.fromEntries(lacking.map(({ id }) => [id, draw()])) };
+  return { cluster: clusterIdOf(map) ?? draw(), buckets: Object.fromEntries(lacking.map(({ id }) => [id, draw()])) };
 }
 
 /** Returns the lineage after a change, with the change's new identities and a record of the buckets that it removes. */

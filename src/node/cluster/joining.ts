@@ -3,13 +3,16 @@ import { type Clock, isRingraftError, type Logger, type NodeId, pause, RingraftE
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
+  clusterIdHeader,
   type ErrorBody,
+  isForeignMap,
   joiningParts,
   type ManagerRequest,
   type MapNode,
   managerSubject,
   withWholeBuckets,
 } from '../../protocol/wire/index.js';
+import { type DirectoryMarks, ownSubject, scopeOf } from './directory-marks.js';
 import type { NameClaim } from './name-claim.js';
 
 const askEveryMs = 250;
@@ -27,6 +30,8 @@ export type JoiningParts = {
   readonly node: { readonly id: NodeId; readonly level: number } & NodeAttributes;
   /** Absent if the process has its name already. */
   readonly name?: Pick<NameClaim, 'acquire' | 'release'>;
+  /** A directory with a cluster id joins only that cluster. */
+  readonly directory?: DirectoryMarks;
   readonly stopping?: AbortSignal;
 };
 
@@ -41,15 +46,20 @@ export async function joinCluster({
   cluster,
   node,
   name,
+  directory,
   stopping,
 }: JoiningParts): Promise<ClusterMap> {
   const inbox = bus.newInbox();
   let outcome: ClusterMap | RingraftError | undefined;
-  let obstacle = noManager;
+  const ownId = directory?.clusterId;
+  const subject = ownSubject(managerSubject(cluster), scopeOf(directory));
+  const options = ownId === undefined ? {} : { headers: { [clusterIdHeader]: ownId } };
+  const silence = ownId === undefined ? noManager : noOwnManager(ownId);
+  let obstacle = silence;
   const hear = ({ payload, noResponders }: BusMessage): void => {
-    const answer = noResponders ? noManager : answerOf(payload);
+    const answer = noResponders ? silence : answerOf(payload);
     if (typeof answer === 'string') obstacle = answer;
-    else outcome ??= answer;
+    else if (isRingraftError(answer) || ownId === undefined || !isForeignMap(answer, ownId)) outcome ??= answer;
   };
   const subscription = bus.subscribe('client', inbox, joiningParts(hear));
   let current: ClusterMap | undefined;
@@ -59,14 +69,14 @@ export async function joinCluster({
   };
   const mapSubscription = bus.subscribe('client', `${inbox}.map`, joiningParts(hearCurrent));
   const send = (request: ManagerRequest, replyTo: string): void =>
-    bus.publish('client', managerSubject(cluster), Buffer.from(JSON.stringify(request)), { replyTo });
+    bus.publish('client', subject, Buffer.from(JSON.stringify(request)), { ...options, replyTo });
   try {
     for (let nextLogMs = clock.nowMs() + firstLogMs; outcome === undefined; ) {
       // The manager defers a name until gossip declares its node dead. If that node still runs, waiting is pointless.
       if (current !== undefined) {
         await name?.acquire(current);
         name?.release();
-      } else if (name !== undefined && obstacle !== noManager) send({ op: 'map' }, `${inbox}.map`);
+      } else if (name !== undefined && obstacle !== silence) send({ op: 'map' }, `${inbox}.map`);
       send({ op: 'join', node }, inbox);
       await pause(clock, askEveryMs);
       if (stopping?.aborted === true) throw new RingraftError('CLOSED', 'stopped before the cluster took it in');
@@ -91,6 +101,8 @@ export async function joinCluster({
 }
 
 const noManager = 'the cluster has no manager at the moment, or no cluster has that name';
+const noOwnManager = (id: string): string =>
+  `the data directory belongs to the cluster with id ${id}, which has no manager: to join another one, start the node empty`;
 
 /** Parses the manager's response. A string describes a transient obstacle, so the request should be repeated. */
 function answerOf(payload: Buffer): ClusterMap | RingraftError | string {

@@ -22,6 +22,8 @@ import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/
 import {
   type ClusterMap,
   type ClusterView,
+  clusterIdHeader,
+  clusterIdOf,
   encodeAnswer,
   errorAnswer,
   inParts,
@@ -31,6 +33,7 @@ import {
   type MapChange,
   managerSubject,
   mapChangeSubject,
+  reservedForMembers,
   slowDiskWords,
 } from '../../protocol/wire/index.js';
 import type { DirectoryLevel, Host } from '../multiraft/index.js';
@@ -163,7 +166,10 @@ export class ManagerServer {
 
   private async raiseLevel(manager: Manager): Promise<void> {
     try {
+      const hadId = clusterIdOf(manager.map) !== undefined;
       await manager.keeper.change((map) => this.levels?.raised(map));
+      // The next level may have waited only for the id.
+      if (!hadId && clusterIdOf(manager.map) !== undefined) this.levels?.ask();
     } catch (error) {
       // After an operating error, either the term has ended or the next round retries.
       if (!isRingraftError(error)) this.parts.onFatal(error);
@@ -197,7 +203,7 @@ export class ManagerServer {
     // Nodes of the first release would ignore the level and pass on a map without it. Announcing the change as
     // `founded` makes them fetch the whole map.
     const told: MapChange = change.level === undefined ? change : { ...change, kind: 'founded' };
-    const payload = Buffer.from(JSON.stringify(told));
+    const payload = Buffer.from(JSON.stringify({ ...told, clusterId: clusterIdOf(map) }));
     // A node that misses a change fetches the whole map.
     if (payload.length > bus.maxPayloadBytes && !supports(levelOf(map), 'largeMaps')) return;
     for (const part of inParts(payload, bus.maxPayloadBytes, {}))
@@ -205,18 +211,22 @@ export class ManagerServer {
   }
 
   private receive(message: BusMessage): void {
-    const { replyTo } = message;
-    const { bus } = this.parts;
-    void this.answer(message.payload).then((answer) => {
+    const { replyTo, headers } = message;
+    const { bus, host } = this.parts;
+    const addressee = headers?.[clusterIdHeader];
+    if (addressee !== undefined && addressee !== host.maps.clusterId) return;
+    void this.answer(message).then((answer) => {
       if (replyTo === undefined) return;
       for (const part of encodeAnswer(answer, bus.maxPayloadBytes, 'ask for less'))
         bus.publish('client', replyTo, part);
     });
   }
 
-  private async answer(payload: Buffer): Promise<ManagerAnswer> {
+  private async answer({ payload, isFromOutside }: BusMessage): Promise<ManagerAnswer> {
     try {
       const received = parseManagerRequest(payload);
+      const { op } = received.request;
+      if (isFromOutside && (op === 'report' || op === 'load')) throw reservedForMembers(op);
       const { manager } = this;
       if (manager === undefined)
         throw new RingraftError('NOT_LEADER', 'this node does not manage the cluster any more');

@@ -6,6 +6,7 @@
  * 1. An adopted map is saved soon, so that a restart begins from it.
  * 2. A change that arrives before the map it applies to is buffered until that map is here, because the node may be
  *    partitioned before it can fetch again.
+ * 3. A node that knows its cluster id applies only changes that name it.
  */
 import { gunzipSync, gzipSync } from 'node:zlib';
 import {
@@ -104,13 +105,21 @@ export class MapFollower {
 
   /** Requests the manager's map until it arrives. A saved map may be stale, and a founding map is not committed yet. */
   private askManager(): void {
-    const { bus, clock, cluster } = this.parts;
     if (this.stopped || this.isConfirmed) return;
+    this.fetchFromManager();
+    this.asker = this.parts.clock.after(askEveryMs, () => {
+      // A node from before the cluster had an id cannot hear its peers, which may need it to elect a manager.
+      if (!this.isConfirmed && this.parts.host.maps.clusterId === undefined) this.fetch();
+      this.askManager();
+    });
+  }
+
+  private fetchFromManager(): void {
+    const { bus, cluster } = this.parts;
     const request: ManagerRequest = { op: 'map' };
     bus.publish('client', managerSubject(cluster), Buffer.from(JSON.stringify(request)), {
       replyTo: `${this.inbox}.manager`,
     });
-    this.asker = clock.after(askEveryMs, () => this.askManager());
   }
 
   /** Called when the node has adopted a newer map from any source. */
@@ -132,8 +141,14 @@ export class MapFollower {
 
   private receiveChange({ payload }: BusMessage): void {
     try {
-      const change = JSON.parse(payload.toString()) as MapChange;
+      const { clusterId, ...change } = JSON.parse(payload.toString()) as MapChange & { readonly clusterId?: string };
       if (!Number.isSafeInteger(change.epoch) || change.epoch <= this.epoch) return;
+      const ownId = this.parts.host.maps.clusterId;
+      if (ownId !== undefined && clusterId !== ownId) {
+        // A manager of release 0.3 names no cluster in its changes, but its whole map does.
+        if (clusterId === undefined) this.fetchFromManager();
+        return;
+      }
       // A level change is announced as `founded` only to make first-release nodes fetch the whole map. This node can
       // apply it.
       if (change.kind !== 'founded' || change.level !== undefined) this.keepEarly(change);
@@ -184,6 +199,7 @@ export class MapFollower {
       const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
       // Ignore a map of epoch 0, which the other node merely computed from its configuration.
       if (map === undefined || !Number.isSafeInteger(map.epoch) || map.epoch <= 0) return;
+      if (this.parts.host.maps.isForeign(map)) return;
       const whole = withWholeBuckets(map);
       checkMap(whole);
       this.adopt(whole, subject.endsWith('.manager'));

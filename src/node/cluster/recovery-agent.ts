@@ -175,7 +175,10 @@ export class RecoveryAgent {
     try {
       const whole = withWholeBuckets(map);
       checkMap(whole);
-      const isOwn = whole.cluster === this.map.cluster && levelOf(whole) <= newestFeatureLevel;
+      const isOwn =
+        whole.cluster === this.map.cluster &&
+        !this.parts.host.maps.isForeign(whole) &&
+        levelOf(whole) <= newestFeatureLevel;
       assert(isOwn && mayEnter(this.parts.nodeId, this.map, whole), 'the map is of the next generation');
       return whole;
     } catch (cause) {

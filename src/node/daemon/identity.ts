@@ -1,5 +1,5 @@
 /**
- * `identity.json`, which records the node that owns a data directory and the formats that may be in it. A directory of
+ * `identity.json`, which records the node and cluster that own a data directory, and its formats. A directory of
  * another node or cluster, or with formats that this program cannot read, is refused before anything in it is touched.
  * The engine's own lock keeps other processes out.
  */
@@ -7,6 +7,7 @@ import { mkdir, open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import {
+  assert,
   firstFeatureLevel,
   isDiskFullError,
   newestFeatureLevel,
@@ -14,36 +15,61 @@ import {
   syncDirectory,
   syncHandle,
 } from '../../base/index.js';
+import { isClusterId } from '../../protocol/wire/index.js';
 
 const fileName = 'identity.json';
 const tryAgainMs = 1000;
 
 export type Identity = { readonly cluster: string; readonly nodeId: string };
 
-/**
- * A data directory that belongs to this node. Its `formatVersion` is the highest feature level that its records may
- * have.
- */
+/** `formatVersion` is the highest feature level that the directory's records may have. */
+type IdentityRecord = Identity & { readonly formatVersion: number; readonly clusterId?: string };
+
+export type IdentityFile = {
+  /** Resolves with undefined if the file does not exist. */
+  read(): Promise<string | undefined>;
+  /** Replaces the file atomically and durably. */
+  write(text: string): Promise<void>;
+};
+
+/** A data directory that belongs to this node. */
 export class ClaimedDirectory {
   private work: Promise<unknown> = Promise.resolve();
 
   constructor(
-    private readonly directory: string,
-    private readonly identity: Identity,
-    private formatVersion: number,
+    private readonly file: IdentityFile,
+    private record: IdentityRecord,
   ) {}
 
   /** The feature level that the directory is durably marked for. */
   get current(): number {
-    return this.formatVersion;
+    return this.record.formatVersion;
+  }
+
+  get clusterId(): string | undefined {
+    return this.record.clusterId;
   }
 
   /** Marks the directory for a level, and resolves once that is durable. The level never decreases. */
   raise(level: number): Promise<void> {
+    return this.update(() => (level > this.current ? { formatVersion: level } : undefined));
+  }
+
+  /** Binds the directory to a cluster for good, and resolves once that is durable. */
+  recordClusterId(clusterId: string): Promise<void> {
+    return this.update(() => {
+      assert((this.clusterId ?? clusterId) === clusterId, 'a data directory never changes its cluster id');
+      return this.clusterId === undefined ? { clusterId } : undefined;
+    });
+  }
+
+  private update(changeOf: () => Partial<IdentityRecord> | undefined): Promise<void> {
     const step = this.work.then(async () => {
-      if (level <= this.formatVersion) return;
-      await retryWhileDiskFull(() => writeIdentity(this.directory, this.identity, level));
-      this.formatVersion = level;
+      const change = changeOf();
+      if (change === undefined) return;
+      const record = { ...this.record, ...change };
+      await retryWhileDiskFull(() => this.file.write(JSON.stringify(record)));
+      this.record = record;
     });
     this.work = step.catch(() => {});
     return step;
@@ -54,18 +80,22 @@ export class ClaimedDirectory {
  * Creates or checks the identity. Throws LOCKED if the directory belongs to another node, and CORRUPT if it is
  * unreadable.
  */
-export async function claimDataDirectory(directory: string, identity: Identity): Promise<ClaimedDirectory> {
-  await mkdir(directory, { recursive: true });
-  const path = join(directory, fileName);
-  const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return undefined;
-    throw error;
-  });
+export async function claimDataDirectory(
+  directory: string,
+  identity: Identity,
+  file = identityFileIn(directory),
+): Promise<ClaimedDirectory> {
+  const text = await file.read();
   if (text === undefined) {
-    await writeIdentity(directory, identity, firstFeatureLevel);
-    return new ClaimedDirectory(directory, identity, firstFeatureLevel);
+    const record = { formatVersion: firstFeatureLevel, ...identity };
+    await file.write(JSON.stringify(record));
+    return new ClaimedDirectory(file, record);
   }
-  const { formatVersion, nodeId, cluster } = parse(path, text);
+  const path = join(directory, fileName);
+  const record = parse(path, text);
+  const { formatVersion, nodeId, cluster, clusterId } = record;
+  if (clusterId !== undefined && !isClusterId(clusterId))
+    throw new RingraftError('CORRUPT', `${path} has an invalid clusterId: it must be 16 hexadecimal digits`);
   if (!Number.isSafeInteger(formatVersion) || formatVersion < firstFeatureLevel || formatVersion > newestFeatureLevel) {
     throw new RingraftError(
       'CORRUPT',
@@ -75,10 +105,10 @@ export async function claimDataDirectory(directory: string, identity: Identity):
   if (nodeId !== identity.nodeId || cluster !== identity.cluster) {
     throw new RingraftError(
       'LOCKED',
-      `${directory} belongs to node ${nodeId} of cluster ${cluster}, not to ${identity.nodeId} of ${identity.cluster}`,
+      `${directory} belongs to node ${nodeId} of cluster ${cluster}, not to ${identity.nodeId} of ${identity.cluster}: give the node its own directory with --data`,
     );
   }
-  return new ClaimedDirectory(directory, identity, formatVersion);
+  return new ClaimedDirectory(file, record);
 }
 
 /**
@@ -95,20 +125,31 @@ async function retryWhileDiskFull(write: () => Promise<void>): Promise<void> {
   }
 }
 
-function parse(path: string, text: string): Identity & { readonly formatVersion: number } {
+function parse(path: string, text: string): IdentityRecord {
   try {
-    return JSON.parse(text) as Identity & { formatVersion: number };
+    return JSON.parse(text) as IdentityRecord;
   } catch (cause) {
     throw new RingraftError('CORRUPT', `${path} is not readable as JSON`, { cause });
   }
 }
 
-async function writeIdentity(directory: string, identity: Identity, formatVersion: number): Promise<void> {
+const identityFileIn = (directory: string): IdentityFile => ({
+  async read() {
+    await mkdir(directory, { recursive: true });
+    return readFile(join(directory, fileName), 'utf8').catch((error: NodeJS.ErrnoException) => {
+      if (error.code === 'ENOENT') return undefined;
+      throw error;
+    });
+  },
+  write: (text) => writeIdentity(directory, text),
+});
+
+async function writeIdentity(directory: string, text: string): Promise<void> {
   const path = join(directory, fileName);
   const temporary = `${path}.new`;
   const file = await open(temporary, 'w');
   try {
-    await file.writeFile(JSON.stringify({ formatVersion, ...identity }));
+    await file.writeFile(text);
     await syncHandle(file);
   } finally {
     await file.close();

@@ -156,7 +156,7 @@ export class Host {
     this.components.replicas.hurryRemovals();
   }
 
-  /** Adopts a newer cluster map, and ignores an older one. Throws CONFIG if the map belongs to another cluster. */
+  /** Adopts a newer cluster map, and ignores an older or foreign one. Throws CONFIG if it places keys differently. */
   adoptMap(map: ClusterMap): boolean {
     return !this.groups.hasEnded && this.components.replicas.adopt(map) && this.tookOver(map);
   }
@@ -166,7 +166,8 @@ export class Host {
    * does not place on this node are removed.
    */
   confirmMap(map: ClusterMap): boolean {
-    return !this.groups.hasEnded && this.components.replicas.confirm(map) && this.tookOver(map);
+    if (this.groups.hasEnded || this.maps.isForeign(map)) return false;
+    return this.components.replicas.confirm(map) && this.tookOver(map);
   }
 
   private tookOver(map: ClusterMap): true {

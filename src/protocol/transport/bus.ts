@@ -26,6 +26,8 @@ export type BusMessage = {
   readonly headers: BusHeaders | undefined;
   /** The headers were malformed or too large, so `headers` is undefined. */
   readonly hasBadHeaders?: true;
+  /** Set within a node on an admin request that cannot be from a node of the same cluster. */
+  readonly isFromOutside?: true;
   /** This is NATS status 503: the subject of the request with this reply subject has no subscriber. */
   readonly noResponders: boolean;
 };

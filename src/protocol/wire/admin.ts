@@ -284,6 +284,12 @@ export type LeasePosition = { readonly shard: number; readonly revision: number 
  */
 export type FoundingState = 'new' | 'founding' | 'established';
 
+export type FoundingAnswer = {
+  readonly founding: FoundingState;
+  /** Null: the node can bootstrap with an id, and knows none yet. Absent: it goes on without one. */
+  readonly clusterId?: string | null | undefined;
+};
+
 export type NodeLevel = {
   /** The highest feature level that the node supports. */
   readonly level: number;
@@ -306,7 +312,7 @@ export type AdminAnswer =
   | { readonly traffic: NodeTraffic }
   | InspectedSource
   | { readonly map: ClusterMap }
-  | { readonly founding: FoundingState }
+  | FoundingAnswer
   | { readonly digest: DigestAnswer }
   | ListedLeases
   | NodeComparisons

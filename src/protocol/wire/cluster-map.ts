@@ -134,6 +134,8 @@ export type ClusterMap = {
   readonly removedBuckets?: readonly IdRange[];
   /** The identities of the cluster and its buckets. From feature level 15. */
   readonly lineage?: MapLineage;
+  /** The cluster id, if the founding nodes agreed on it before the bootstrap. It becomes `lineage.cluster`. */
+  readonly foundingId?: string;
   /** The most recent branches of the map's history, oldest first. From feature level 15. */
   readonly branches?: readonly MapBranch[];
   /**
@@ -211,10 +213,6 @@ export const rankOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): RecoveryRank
 
 export const isLowerRank = (one: RecoveryRank, other: RecoveryRank): boolean =>
   (one[0] - other[0] || one[1] - other[1] || one[2] - other[2]) < 0;
-
-/** Whether a later recovery of the same cluster has ended the history of `map`. */
-export const isSuperseded = (map: ClusterMap, by: ClusterMap): boolean =>
-  isLowerRank(rankOf(map), rankOf(by)) && (map.lineage === undefined || map.lineage.cluster === by.lineage?.cluster);
 
 /** A map with the current leaders as the responding node knows them: `leaders[i]` leads `shards[i]`; null: unknown. */
 export type ClusterMapAnswer = { readonly map: ClusterMap; readonly leaders: readonly (NodeId | null)[] };

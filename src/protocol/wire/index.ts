@@ -5,6 +5,7 @@ export * from './backups.js';
 export * from './bucket-settings.js';
 export * from './buckets.js';
 export * from './changes.js';
+export * from './cluster-id.js';
 export * from './cluster-map.js';
 export * from './codes.js';
 export * from './commands.js';

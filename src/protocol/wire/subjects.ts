@@ -5,6 +5,20 @@ const internalRoot = '_kv.';
 /** Whether the subject is reserved for the nodes and administrators of any cluster. */
 export const isInternalSubject = (subject: string | undefined): boolean => subject?.startsWith(internalRoot) === true;
 
+/** A generated admin login may publish only below `node`, `scan` and `admin`, so these two subjects move there. */
+const scopedKinds: Readonly<Record<string, string>> = { map: 'node.', manager: 'admin.' };
+
+/**
+ * The form of an internal subject that only the cluster with this id uses. The id is appended to the fourth token, or
+ * to the third if that is the last. No name contains `@`, so a subject that does is scoped already.
+ */
+export function scopedSubject(subject: string, clusterId: string): string {
+  if (subject.includes('@')) return subject;
+  const [root, cluster, kind = '', target, ...rest] = subject.split('.');
+  const address = target === undefined ? (scopedKinds[kind] ?? kind) : `${kind}.${target}`;
+  return [root, cluster, `${address}@${clusterId}`, ...rest].join('.');
+}
+
 export const nodeSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.node.${node}`;
 export const scanSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.scan.${node}`;
 /** Other nodes send ReadIndex requests here, for the shards that the node leads. */

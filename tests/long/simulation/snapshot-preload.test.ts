@@ -21,7 +21,7 @@ const options = {
 /** Writes more than one engine batch of state, and has a follower rebuild its replica from a snapshot. */
 async function rebuild(s: Scenario): Promise<SimNode> {
   const node = s.follower();
-  await s.wait(node.machine.directoryLevel.raise(newestFeatureLevel));
+  await s.wait(Promise.resolve(node.directory?.raise(newestFeatureLevel)));
   await s.fill(50, 30_000);
   await s.until(() => s.group(s.leader(), s.shard).raft.firstIndex > 10, 5000, 'the log is trimmed');
   node.life?.run(() => node.host?.rebuildReplica(s.shard, 'a test'));

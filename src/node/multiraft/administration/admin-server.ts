@@ -13,6 +13,7 @@ import {
   type ReplicaId,
   RingraftError,
   type ShardId,
+  supports,
 } from '../../../base/index.js';
 import { metricsText } from '../../../protocol/metrics/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
@@ -35,6 +36,7 @@ import {
   noClaim,
   type RecoveryAnswer,
   type RecoveryRequest,
+  reservedForMembers,
   slowDiskWords,
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
@@ -91,6 +93,11 @@ export type NodeMirrors = {
   inspect(source: Mirroring): Promise<InspectedSource>;
 };
 
+/** Whether the request changes a node, and only other nodes send it. */
+const isBetweenNodes = (request: AdminRequest): boolean =>
+  ['replaceReplica', 'hostReplica', 'outvoted'].includes(request.op) ||
+  (request.op === 'featureLevel' && request.prepare !== undefined);
+
 export class AdminServer {
   private subscription: BusSubscription | undefined;
 
@@ -98,8 +105,8 @@ export class AdminServer {
 
   start(): void {
     const { bus, options } = this.parts;
-    const receive = ({ payload, replyTo }: BusMessage): void => {
-      void this.answer(payload).then((answer) => {
+    const receive = ({ payload, replyTo, isFromOutside }: BusMessage): void => {
+      void this.answer(payload, isFromOutside).then((answer) => {
         if (replyTo === undefined) return;
         for (const part of this.encode(answer)) bus.publish('client', replyTo, part);
       });
@@ -121,9 +128,11 @@ export class AdminServer {
     return [Buffer.from(JSON.stringify(errorAnswer(error)))];
   }
 
-  private async answer(payload: Buffer): Promise<AdminAnswer | ChangesAnswer> {
+  private async answer(payload: Buffer, isFromOutside = false): Promise<AdminAnswer | ChangesAnswer> {
     try {
-      return await this.execute(parseAdminRequest(payload));
+      const request = parseAdminRequest(payload);
+      if (isFromOutside && isBetweenNodes(request)) throw reservedForMembers(request.op);
+      return await this.execute(request);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       return errorAnswer(error);
@@ -198,7 +207,10 @@ export class AdminServer {
       case 'map':
         return { map: this.parts.maps.current };
       case 'founding':
-        return { founding: this.parts.maps.isFounded || this.parts.system.hasRecords ? 'established' : 'founding' };
+        return {
+          founding: this.parts.maps.isFounded || this.parts.system.hasRecords ? 'established' : 'founding',
+          clusterId: this.parts.maps.clusterId,
+        };
       case 'featureLevel':
         return this.prepare(request.prepare ?? firstFeatureLevel);
       default:
@@ -221,12 +233,22 @@ export class AdminServer {
     const { directoryLevel, options } = this.parts;
     const { highestLevel: level = newestFeatureLevel } = options;
     if (wanted <= level && wanted > directoryLevel.current) {
-      await directoryLevel.raise(wanted).catch((cause: unknown) => {
+      await this.mark(wanted).catch((cause: unknown) => {
         const message = `the data directory cannot be marked for feature level ${wanted}: ${messageOf(cause)}`;
         throw new RingraftError('BUSY', message, { cause });
       });
     }
     return { level, prepared: directoryLevel.current };
+  }
+
+  /** A node is not prepared for scoped subjects until it would listen on them even after a crash. */
+  private async mark(level: number): Promise<void> {
+    const { directoryLevel, maps } = this.parts;
+    if (supports(level, 'scopedSubjects')) {
+      if (maps.clusterId === undefined) return;
+      await directoryLevel.recordClusterId(maps.clusterId);
+    }
+    await directoryLevel.raise(level);
   }
 
   /**

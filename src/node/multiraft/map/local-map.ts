@@ -6,6 +6,7 @@
  * 2. A newer map has all shards of the older one with the same ranges, except for what splits have cut off. The Raft
  *    timeouts, on which leader leases depend, are the same.
  * 3. Buckets are added or marked as removed. A newer map never omits a bucket or brings back a removed one.
+ * 4. A map of another cluster with the same name is never adopted, whatever its epoch.
  */
 import {
   type BucketId,
@@ -19,10 +20,12 @@ import { arcAt, ringSize } from '../../../protocol/ring/index.js';
 import {
   allShards,
   type ClusterMap,
+  clusterIdOf,
   foundingShards,
   gatesBucket,
   gatesBucketId,
   isAmong,
+  isForeignMap,
   type MapBucket,
   type MapShard,
   removedBucketsOf,
@@ -38,7 +41,11 @@ export class LocalMap {
   private removed: IdRanges<BucketId>;
   private unsplit: LocalMap | undefined;
 
-  constructor(map: ClusterMap) {
+  /** `recordedId` is the data directory's cluster id, which outlives a saved map. */
+  constructor(
+    map: ClusterMap,
+    private readonly recordedId?: string,
+  ) {
     this.map = map;
     this.shards = byId(map);
     this.places = placesOf(map);
@@ -48,6 +55,14 @@ export class LocalMap {
 
   get current(): ClusterMap {
     return this.map;
+  }
+
+  get clusterId(): string | undefined {
+    return this.recordedId ?? clusterIdOf(this.map);
+  }
+
+  isForeign(map: ClusterMap): boolean {
+    return isForeignMap(map, this.clusterId);
   }
 
   /** The feature level stamped on newly proposed log entries. */
@@ -144,10 +159,11 @@ export class LocalMap {
   }
 
   /**
-   * Adopts the map if it is newer, and returns whether it did. Throws CONFIG if it belongs to another cluster or places
+   * Adopts the map if it is newer, and returns whether it did. Throws CONFIG if it has another cluster name or places
    * keys differently.
    */
   adopt(map: ClusterMap): boolean {
+    if (this.isForeign(map)) return false;
     // A map from another forced recovery than the current map's is ignored. A node adopts it only by restarting.
     if (map.epoch <= this.map.epoch || map.recovery?.atMs !== this.map.recovery?.atMs) return false;
     const places = placesOf(map);

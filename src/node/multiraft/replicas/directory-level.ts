@@ -9,7 +9,15 @@ export type DirectoryLevel = {
   readonly current: number;
   /** Resolves once the directory is marked for this level or a greater one. */
   raise(level: number): Promise<void>;
+  /** The id of the cluster that the directory belongs to. It never changes once it is recorded. */
+  readonly clusterId?: string | undefined;
+  /** Resolves once the id is durable. Requires that the directory has no other one. */
+  recordClusterId(id: string): Promise<void>;
 };
 
 /** For a node whose map, and therefore feature level, never changes. */
-export const fixedDirectoryLevel: DirectoryLevel = { current: firstFeatureLevel, raise: () => Promise.resolve() };
+export const fixedDirectoryLevel: DirectoryLevel = {
+  current: firstFeatureLevel,
+  raise: () => Promise.resolve(),
+  recordClusterId: () => Promise.resolve(),
+};

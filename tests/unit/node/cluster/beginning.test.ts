@@ -26,7 +26,11 @@ async function begin(origin: Origin, highestLevel: number, saved?: ClusterMap): 
     savedMap: async () => (saved === undefined ? undefined : encodeSavedMap(saved)),
     saveMap: async () => void doings.push('saved'),
   } as unknown as NodeMetadata;
-  const directoryLevel = { current: 1, raise: async (level: number) => void doings.push(`marked for ${level}`) };
+  const directoryLevel = {
+    current: 1,
+    recordClusterId: async (id: string) => void doings.push(`recorded ${id}`),
+    raise: async (level: number) => void doings.push(`marked for ${level}`),
+  };
   for (const subject of [managerSubject('test'), mapSubject('test')]) {
     bus.subscribe('client', subject, ({ replyTo }) => {
       if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify({ map: risen })));

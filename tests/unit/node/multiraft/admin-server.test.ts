@@ -114,6 +114,7 @@ test('any JSON request gets a response', async (t) => {
 
 function markable(failure?: Error): DirectoryLevel {
   const directory = {
+    ...fixedDirectoryLevel,
     current: 1,
     raise: async (level: number) => {
       if (failure !== undefined) throw failure;

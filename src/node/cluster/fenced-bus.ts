@@ -1,0 +1,179 @@
+/**
+ * Keeps a node's messages apart from those of other clusters with the same name, by putting the cluster id into its
+ * internal subjects (docs/architecture.md, "Cluster identity"). Its users name only plain subjects.
+ *
+ * Invariants:
+ * 1. The node listens on the scoped subjects as soon as it knows the id.
+ * 2. It sends on them only once all nodes listen there. Its map says so, or a peer's scoped message proves it.
+ * 3. Soon after that it leaves the plain subjects, except for those that clients use. It never goes back.
+ */
+import type { Clock, Timer } from '../../base/index.js';
+import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../protocol/transport/index.js';
+import { type ClusterMap, clusterIdOf, isFenced, scopedSubject } from '../../protocol/wire/index.js';
+
+/** How long plain messages are still accepted, because the peers switch a moment later. */
+const overlapMs = 2000;
+const maxCachedSubjects = 4096;
+/** The kinds of subjects that clients use too. */
+const clientKinds: ReadonlySet<string> = new Set(['map', 'manager', 'admin', 'node', 'scan']);
+/** The client subjects on which some requests are reserved for nodes. */
+const mixedKinds: ReadonlySet<string> = new Set(['manager', 'admin']);
+
+type Listener = {
+  readonly lane: Lane;
+  readonly subject: string;
+  readonly kind: string;
+  readonly handler: (message: BusMessage) => void;
+  readonly options: { readonly queue?: string } | undefined;
+  plain?: BusSubscription | undefined;
+  scoped?: BusSubscription;
+};
+
+export class FencedBus implements Bus {
+  readonly publishPieces?: NonNullable<Bus['publishPieces']>;
+  private readonly root: string;
+  private readonly listeners = new Set<Listener>();
+  private readonly routes = new Map<string, string>();
+  private state: 'open' | 'overlapping' | 'closed';
+  private overlap: Timer | undefined;
+
+  /** `clusterId` is that of the data directory, which may be ahead of the saved map. */
+  constructor(
+    private readonly bus: Bus,
+    private readonly clock: Clock,
+    map: ClusterMap,
+    private clusterId = clusterIdOf(map),
+  ) {
+    this.root = `_kv.${map.cluster}.`;
+    this.state = isFenced(map) ? 'closed' : 'open';
+    if (bus.publishPieces === undefined) return;
+    this.publishPieces = (lane, subject, pieces, replyTo) =>
+      bus.publishPieces?.(lane, this.route(subject), pieces, replyTo);
+  }
+
+  onMap(map: ClusterMap): void {
+    if (this.clusterId === undefined) {
+      this.clusterId = clusterIdOf(map);
+      for (const listener of this.listeners) this.listenScoped(listener);
+    }
+    if (isFenced(map)) this.switchOver();
+  }
+
+  stop(): void {
+    this.overlap?.cancel();
+  }
+
+  private switchOver(): void {
+    if (this.state !== 'open') return;
+    this.state = 'overlapping';
+    this.overlap = this.clock.after(overlapMs, () => {
+      this.state = 'closed';
+      for (const listener of this.listeners) {
+        if (clientKinds.has(listener.kind)) continue;
+        listener.plain?.unsubscribe();
+        listener.plain = undefined;
+      }
+    });
+  }
+
+  /** The subject on which a message for `subject` is sent. */
+  route(subject: string): string {
+    if (this.state === 'open' || this.clusterId === undefined || !subject.startsWith(this.root)) return subject;
+    let scoped = this.routes.get(subject);
+    if (scoped === undefined) {
+      if (this.routes.size >= maxCachedSubjects) this.routes.clear();
+      scoped = scopedSubject(subject, this.clusterId);
+      this.routes.set(subject, scoped);
+    }
+    return scoped;
+  }
+
+  publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {
+    this.bus.publish(lane, this.route(subject), payload, options);
+  }
+
+  subscribe(lane: Lane, subject: string, handler: Listener['handler'], options?: Listener['options']): BusSubscription {
+    if (!subject.startsWith(this.root)) return this.bus.subscribe(lane, subject, handler, options);
+    const listener: Listener = { lane, subject, kind: subject.split('.')[2] as string, handler, options };
+    this.listeners.add(listener);
+    this.listenScoped(listener);
+    this.listenPlain(listener);
+    return {
+      get refusal() {
+        return listener.scoped?.refusal ?? listener.plain?.refusal;
+      },
+      unsubscribe: () => {
+        this.listeners.delete(listener);
+        listener.plain?.unsubscribe();
+        listener.scoped?.unsubscribe();
+      },
+      drain: async () => {
+        this.listeners.delete(listener);
+        await Promise.all([listener.plain?.drain(), listener.scoped?.drain()]);
+      },
+    };
+  }
+
+  private listenPlain(listener: Listener): void {
+    const { lane, subject, kind, handler, options } = listener;
+    if (this.state === 'closed' && !clientKinds.has(kind)) return;
+    const marking = (message: BusMessage): void =>
+      handler(this.state === 'closed' ? { ...message, isFromOutside: true } : message);
+    listener.plain = this.bus.subscribe(lane, subject, mixedKinds.has(kind) ? marking : handler, options);
+  }
+
+  private listenScoped(listener: Listener): void {
+    const { lane, subject, kind, handler, options } = listener;
+    if (this.clusterId === undefined) return;
+    const scope = `@${this.clusterId}`;
+    // A client proves nothing: its map may be from before a rollback of the whole cluster.
+    const isFromPeer = !clientKinds.has(kind);
+    // A wildcard's handler identifies a transfer by its subject, which must not change in the middle of it.
+    const isWildcard = subject.endsWith('*');
+    const receive = (message: BusMessage): void => {
+      if (isFromPeer) this.switchOver();
+      handler(isWildcard ? { ...message, subject: message.subject.replace(scope, '') } : message);
+    };
+    listener.scoped = this.bus.subscribe(lane, scopedSubject(subject, this.clusterId), receive, options);
+  }
+
+  get maxPayloadBytes(): number {
+    return this.bus.maxPayloadBytes;
+  }
+
+  get keepsStreams(): boolean {
+    return this.bus.keepsStreams === true;
+  }
+
+  get streamDomain(): string | undefined {
+    return this.bus.streamDomain;
+  }
+
+  get hasSingleServer(): boolean {
+    return this.bus.hasSingleServer !== false;
+  }
+
+  isConnected(lane: Lane): boolean {
+    return this.bus.isConnected(lane);
+  }
+
+  onConnectionChange(listener: Parameters<Bus['onConnectionChange']>[0]): void {
+    this.bus.onConnectionChange(listener);
+  }
+
+  onError(listener: Parameters<Bus['onError']>[0]): void {
+    this.bus.onError(listener);
+  }
+
+  newInbox(): string {
+    return this.bus.newInbox();
+  }
+
+  flush(lane: Lane): Promise<void> {
+    return this.bus.flush(lane);
+  }
+
+  close(): Promise<void> {
+    return this.bus.close();
+  }
+}

@@ -31,7 +31,7 @@ t.test('an unknown node, a missing flag and a missing file are usage errors', as
   t.equal((await runProgram(kvdPath, ['--wrong'])).code, 2);
 });
 
-t.test('a data directory in use, or of another node, is refused', async (t) => {
+t.test('a data directory in use, or of another node, is refused, and so is a name in use', async (t) => {
   const cluster = await readyCluster(t, { nodes: 3, shards: 2, inProcess: ['n2', 'n3'] });
   const args = ['--config', cluster.configPath, '--log-format', 'json'];
   const second = await runProgram(kvdPath, [...args, '--node', 'n1']);
@@ -41,6 +41,9 @@ t.test('a data directory in use, or of another node, is refused', async (t) => {
   const foreign = await runProgram(kvdPath, [...args, '--node', 'n2', '--data', data]);
   t.equal(foreign.code, 3, 'it belongs to another node');
   t.match(foreign.stdout.toString() + foreign.stderr, /belongs to node n1/);
+  const namesake = await runProgram(kvdPath, [...args, '--node', 'n1', '--data', join(cluster.directory, 'empty')]);
+  t.equal(namesake.code, 3, 'another process has the name');
+  t.match(namesake.stdout.toString(), /already running as process \d+ on \S+ with data directory \S+n1\. Stop/);
   await cluster.signal('n1', 'SIGTERM');
   const reshaped = await runProgram(kvdPath, [...args, '--node', 'n1', '--set', 'shards=5']);
   t.equal(reshaped.code, 2, 'data that were placed otherwise');

@@ -151,3 +151,18 @@ test(
     await s.until(() => successor.isServing && !node.isUp, 10_000, 'the new node has the name');
   }),
 );
+
+test(
+  'a node that was decommissioned while cut off learns of it, although no peer gossips with it',
+  story({ founders: 4, shards: 1 }, async (t, s) => {
+    const node = s.node('n4');
+    await s.ask({ op: 'drain', node: node.id });
+    await s.rest('n4 is drained');
+    s.isolate([node.name], 0);
+    await s.ask({ op: 'decommission', node: node.id, force: true });
+    await s.run(1000);
+    s.mend();
+    await s.until(() => node.host?.maps.current.nodes.length === 3, 30_000, 'n4 has the map without it');
+    t.is(s.logged('this node has been removed from the cluster'), 1);
+  }),
+);

@@ -59,7 +59,7 @@ Usage: kvd --node ID [options]
 
 ${maxLevelVariable}=N: supports no feature level above N. 1 keeps a rollback to release 0.1 possible.
 SIGTERM or Ctrl-C: transfers leaderships, answers requests in flight, stops. A second one stops at once.
-Exit codes: 0 stopped as asked, 1 error, 2 usage or configuration, 3 the data directory is taken.
+Exit codes: 0 stopped as asked, 1 error, 2 usage or configuration, 3 the data directory is taken, or the node's name.
 `;
 
 /** Throws CONFIG with a one-line message for the user. */

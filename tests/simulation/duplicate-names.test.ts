@@ -7,7 +7,7 @@ import test from '#ava';
 import { isRingraftError } from '../../src/base/index.js';
 import { isSupersededError } from '../../src/node/cluster/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
-import { keys, replicasOf, story, threeOf } from './older-disk-stories.js';
+import { keys, replicasOf, restart, story, threeOf } from './older-disk-stories.js';
 import type { SimNode } from './sim-node.js';
 
 const isRefusal = (error: unknown): boolean => isRingraftError(error, 'LOCKED');
@@ -166,3 +166,24 @@ test(
     t.is(s.logged('this node has been removed from the cluster'), 1);
   }),
 );
+
+for (const isDown of [true, false]) {
+  test(
+    `a joined node that is decommissioned ${isDown ? 'while down joins again' : 'right after a restart stays out'}`,
+    story({ founders: 1, spares: 1, replication: 1 }, async (t, s) => {
+      const node = s.node('n2');
+      node.start();
+      await s.rest('n2 is a member', 20_000, () => node.isServing);
+      await s.ask({ op: 'drain', node: node.id });
+      await s.rest('n2 is drained');
+      await s.run(300);
+      await restart(s, node);
+      await s.run(300);
+      if (isDown) node.crash(false);
+      await s.ask({ op: 'decommission', node: node.id });
+      node.start();
+      await s.run(2000);
+      t.is(s.map.nodes.length, isDown ? 2 : 1);
+    }),
+  );
+}

@@ -2,7 +2,15 @@
  * A node of a self-managing cluster: the Raft host plus its cluster duties. It determines the map to start from, starts
  * the host, follows the cluster map, runs failure detection, and runs the manager while it leads the system shard.
  */
-import { type Clock, type Logger, type NodeId, newestFeatureLevel, type Random, type Timer } from '../../base/index.js';
+import {
+  type Clock,
+  type Logger,
+  type NodeId,
+  newestFeatureLevel,
+  type Random,
+  randomBetween,
+  type Timer,
+} from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
@@ -43,7 +51,7 @@ export type ClusterNodeParts = Omit<HostParts, 'maps' | 'saveMap'> & {
   readonly name: NameClaim;
   /** Polled periodically. A value is null if it cannot be determined. */
   readonly diskUsage: () => Promise<DiskUsage>;
-  /** Restarts the node as a new incarnation, for a forced recovery. */
+  /** Restarts the node as a new incarnation. */
   readonly restart: () => void;
 };
 
@@ -150,7 +158,7 @@ export class ClusterNode {
   private factsTimer: Timer | undefined;
   private usage: DiskUsage = unknownUsage;
   /** According to the maps received in this incarnation. */
-  private membership: 'unknown' | 'rejoining' | 'member' | 'removed' = 'unknown';
+  private membership: 'unknown' | 'member' | 'removed' = 'unknown';
   private stopped = false;
 
   private constructor(
@@ -261,20 +269,22 @@ export class ClusterNode {
    * join.
    */
   private onRemoved({ epoch }: ClusterMap): void {
-    const { bus, clock, logger, directoryLevel: directory } = this.parts;
-    const { cluster, origin } = this.options;
+    const { logger, name, restart, onFatal } = this.parts;
     logger.warn({ epoch }, 'this node has been removed from the cluster');
-    if (this.membership === 'rejoining') return;
-    if (origin.type === 'found' || this.membership !== 'unknown') {
-      this.membership = 'removed';
-      this.parts.name.release();
-      return;
-    }
-    this.membership = 'rejoining';
-    joinCluster({ bus, clock, logger, cluster, directory, node: joinerOf(this.options, origin) }).then(
-      (map) => this.host.adoptMap(map),
-      (error: unknown) => this.parts.onFatal(error),
-    );
+    const rejoins = this.options.origin.type === 'join' && this.membership === 'unknown' && !this.follower.isConfirmed;
+    this.membership = 'removed';
+    name.release();
+    // The next start joins, with an incarnation that gossip has not forgotten.
+    if (rejoins) this.host.saveMap().then(() => this.stopped || restart(), onFatal);
+  }
+
+  /** The peers ignore the gossip of a removed node. If it has missed its removal, they merely seem dead to it. */
+  private checkForMissedRemoval(): void {
+    const { nodes, epoch } = this.host.maps.current;
+    const dead = nodes.filter(({ id }) => this.detector.member(id)?.state === 'dead');
+    if (this.membership === 'removed' || 2 * dead.length < nodes.length) return;
+    const peer = dead[randomBetween(this.parts.random, 0, dead.length - 1)];
+    if (peer !== undefined) this.follower.heardOf(epoch + 1, peer.id);
   }
 
   /** Returns false if the request is too large for a message. */
@@ -332,6 +342,7 @@ export class ClusterNode {
     if (this.stopped) return;
     this.gossipFacts();
     this.loadReporter.look();
+    this.checkForMissedRemoval();
     this.factsTimer = clock.after(factsEveryMs, () => void this.refreshFacts());
   }
 

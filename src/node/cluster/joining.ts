@@ -28,8 +28,7 @@ export type JoiningParts = {
   readonly logger: Logger;
   readonly cluster: string;
   readonly node: { readonly id: NodeId; readonly level: number } & NodeAttributes;
-  /** Absent if the process has its name already. */
-  readonly name?: Pick<NameClaim, 'acquire' | 'release'>;
+  readonly name: Pick<NameClaim, 'acquire' | 'release'>;
   /** A directory with a cluster id joins only that cluster. */
   readonly directory?: DirectoryMarks;
   readonly stopping?: AbortSignal;
@@ -56,16 +55,17 @@ export async function joinCluster({
   const options = ownId === undefined ? {} : { headers: { [clusterIdHeader]: ownId } };
   const silence = ownId === undefined ? noManager : noOwnManager(ownId);
   let obstacle = silence;
+  const isOwn = (map: ClusterMap): boolean => ownId === undefined || !isForeignMap(map, ownId);
   const hear = ({ payload, noResponders }: BusMessage): void => {
     const answer = noResponders ? silence : answerOf(payload);
     if (typeof answer === 'string') obstacle = answer;
-    else if (isRingraftError(answer) || ownId === undefined || !isForeignMap(answer, ownId)) outcome ??= answer;
+    else if (isRingraftError(answer) || isOwn(answer)) outcome ??= answer;
   };
   const subscription = bus.subscribe('client', inbox, joiningParts(hear));
   let current: ClusterMap | undefined;
   const hearCurrent = ({ payload }: BusMessage): void => {
     const answer = answerOf(payload);
-    if (typeof answer !== 'string' && !isRingraftError(answer)) current = answer;
+    if (typeof answer !== 'string' && !isRingraftError(answer) && isOwn(answer)) current = answer;
   };
   const mapSubscription = bus.subscribe('client', `${inbox}.map`, joiningParts(hearCurrent));
   const send = (request: ManagerRequest, replyTo: string): void =>
@@ -74,9 +74,9 @@ export async function joinCluster({
     for (let nextLogMs = clock.nowMs() + firstLogMs; outcome === undefined; ) {
       // The manager defers a name until gossip declares its node dead. If that node still runs, waiting is pointless.
       if (current !== undefined) {
-        await name?.acquire(current);
-        name?.release();
-      } else if (name !== undefined && obstacle !== silence) send({ op: 'map' }, `${inbox}.map`);
+        await name.acquire(current);
+        name.release();
+      } else if (obstacle !== silence) send({ op: 'map' }, `${inbox}.map`);
       send({ op: 'join', node }, inbox);
       await pause(clock, askEveryMs);
       if (stopping?.aborted === true) throw new RingraftError('CLOSED', 'stopped before the cluster took it in');

@@ -63,7 +63,8 @@ export class MapFollower {
   private readonly inbox: string;
   /** Changes that arrived too early, keyed by epoch, in arrival order. */
   private readonly early = new Map<number, MapChange>();
-  private isConfirmed = false;
+  /** The manager has sent its map in this incarnation. */
+  isConfirmed = false;
   private asker: Timer | undefined;
   private nextFetchMs = Number.NEGATIVE_INFINITY;
   private stopped = false;

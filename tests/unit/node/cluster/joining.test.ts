@@ -21,10 +21,12 @@ function fixture() {
   const stopping = new AbortController();
   const logger: Logger = { ...silentLogger, warn: (fields) => said.push(fields.obstacle) };
   const requests: unknown[] = [];
-  const asked = joinCluster({ bus, clock, logger, cluster: 'test', node, stopping: stopping.signal });
+  const name = { acquire: async () => {}, release: () => {} };
+  const asked = joinCluster({ name, bus, clock, logger, cluster: 'test', node, stopping: stopping.signal });
   asked.catch(() => {});
   const answer = (text: () => string) =>
     bus.subscribe('client', managerSubject('test'), ({ payload, replyTo }) => {
+      if (!payload.includes('"join"')) return;
       requests.push(JSON.parse(payload.toString()));
       if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(text()));
     });

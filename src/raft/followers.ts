@@ -91,9 +91,7 @@ export class Followers {
   /** See `Raft.restoredTo`. */
   get restoredTo(): number {
     let index = Number.POSITIVE_INFINITY;
-    for (const progress of this.progress.values()) {
-      if (progress.isRestoring) index = Math.min(index, progress.restoredTo);
-    }
+    for (const { backlog } of this.progress.values()) index = Math.min(index, backlog?.baseIndex ?? index);
     return index;
   }
 

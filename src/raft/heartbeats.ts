@@ -185,6 +185,8 @@ export class Heartbeats {
       this.catchUp.onHeartbeat(leaderCommitIndex, log.applied, clock.nowMs);
     }
     if (message.quiesce === true && log.committed === log.lastIndex) quiet.begin();
+    // The host takes no output while it installs a snapshot, so responses would pile up.
+    if (log.installingIndex > 0) outbox.dropHeartbeatResponse();
     outbox.send({
       type: 'HeartbeatResponse',
       from: id,

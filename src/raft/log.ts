@@ -17,7 +17,7 @@ import { PackedEntries } from './packed-entries.js';
 import { type Configuration, type Entry, EntryType, type RaftInitialState, type SnapshotMetadata } from './types.js';
 
 /** The approximate memory overhead of an entry, excluding its data. */
-const entryOverheadBytes = 96;
+export const entryOverheadBytes = 96;
 
 /**
  * A batch of entries handed to the host for writing. `intactTo` is the last of them that has not been replaced since.

@@ -18,6 +18,11 @@ export class Outbox {
     this.atOnce.push(message);
   }
 
+  /** Drops the latest message if it is a heartbeat response, which the next one subsumes. */
+  dropHeartbeatResponse(): void {
+    if (this.atOnce.at(-1)?.type === 'HeartbeatResponse') this.atOnce.pop();
+  }
+
   sendAfterPersist(message: Message): void {
     this.afterPersist = withItem(this.afterPersist, message);
   }

@@ -5,6 +5,7 @@
  * and in `snapshot` none is sent.
  */
 import { withItem, withoutFirst } from '../base/index.js';
+import type { Backlog } from './backlog.js';
 
 export type ProgressState = 'probe' | 'replicate' | 'snapshot';
 
@@ -17,8 +18,10 @@ export class Progress {
   private probeSent = false;
   /** The index of the snapshot last sent to the follower, or requested for it from the host. */
   private snapshotIndex = 0;
-  /** The follower is receiving or installing a snapshot, or has not yet been sent all the entries that follow it. */
-  isRestoring = false;
+  /** Set while the follower receives a snapshot, installs it, or catches up with the entries that follow it. */
+  backlog: Backlog | undefined;
+  /** The follower has acknowledged all committed entries at some time since its last snapshot began. */
+  private hasCaughtUp = false;
   /** The latest heartbeat round that the follower acknowledged. */
   roundAcked = 0;
   /** The time of the follower's last response of any kind. */
@@ -85,24 +88,34 @@ export class Progress {
     this.state = 'snapshot';
     this.probeSent = false;
     this.inflight = [];
-    this.snapshotIndex = index;
-    this.isRestoring = false;
+    // A transfer that was requested earlier may still be running.
+    this.snapshotIndex = this.backlog?.baseIndex ?? index;
   }
 
-  /** Records that a snapshot at this index or a later one is being sent. */
+  openBacklog(backlog: Backlog): void {
+    this.backlog = backlog;
+    this.hasCaughtUp = false;
+    this.snapshotIndex = backlog.baseIndex;
+  }
+
+  closeBacklog(): void {
+    this.backlog = undefined;
+  }
+
+  /** Records the index of the snapshot that is being sent. */
   snapshotBegun(index: number): void {
     this.snapshotIndex = index;
-    this.isRestoring = true;
+    this.backlog?.advanceTo(index);
   }
 
-  /** The last index that the follower holds, or will hold once its snapshot is installed. */
-  get restoredTo(): number {
-    return Math.max(this.matchIndex, this.snapshotIndex);
+  /** The follower is being sent a snapshot or has received it, and has not yet acknowledged its index. */
+  get awaitsSnapshot(): boolean {
+    return this.backlog !== undefined && this.matchIndex < this.snapshotIndex;
   }
 
   /** The follower has received the whole snapshot but has not yet reported it installed. */
   get isInstalling(): boolean {
-    return this.isRestoring && this.state === 'probe' && this.matchIndex < this.snapshotIndex;
+    return this.state === 'probe' && this.awaitsSnapshot && this.nextIndex > this.snapshotIndex;
   }
 
   /**
@@ -112,8 +125,10 @@ export class Progress {
    */
   snapshotEnded(ok: boolean): void {
     this.becomeProbe();
-    this.isRestoring &&= ok;
-    if (!ok) return;
+    if (!ok) {
+      this.closeBacklog();
+      return;
+    }
     this.nextIndex = Math.max(this.nextIndex, this.snapshotIndex + 1);
     this.probeSent = true;
   }
@@ -155,14 +170,15 @@ export class Progress {
     this.isSuspect = true;
   }
 
-  /** Called when the follower has been sent all the entries that follow its snapshot. */
-  endRestoring(): void {
-    this.isRestoring = false;
+  /** Called when the follower has acknowledged all committed entries. */
+  noteCaughtUp(): void {
+    this.hasCaughtUp = true;
   }
 
   /** Called when the follower's node is unreachable. Returns whether that interrupted replication. */
   becomeUnreachable(): boolean {
-    if (this.state === 'probe') this.isRestoring = false;
+    // A follower that is still catching up keeps its backlog, because it may only be reconnecting.
+    if (this.hasCaughtUp) this.closeBacklog();
     if (this.state !== 'replicate') return false;
     this.becomeProbe();
     return true;
@@ -176,6 +192,7 @@ export class Progress {
     this.nextIndex = Math.max(this.nextIndex, index + 1);
     if (index <= this.matchIndex) return false;
     this.matchIndex = index;
+    this.backlog?.advanceTo(index);
     this.hasAccepted = true;
     this.probeSent = false;
     return true;
@@ -191,8 +208,8 @@ export class Progress {
       this.becomeProbe();
       return true;
     }
-    if (rejected !== this.nextIndex - 1) return false;
-    this.isRestoring = false;
+    if (this.state === 'snapshot' || rejected !== this.nextIndex - 1) return false;
+    if (this.isInstalling) this.closeBacklog();
     this.nextIndex = Math.max(Math.min(rejected, hint + 1), this.matchIndex + 1);
     this.probeSent = false;
     return true;

@@ -12,6 +12,7 @@
  * 6. Check `contradiction` after `step`. A replica that has one accepts no more messages.
  */
 import type { Random, ReplicaId } from '../base/index.js';
+import type { Backlog } from './backlog.js';
 import { receive } from './inbox.js';
 import { type FollowerLag, lagBytesOf } from './lag.js';
 import type { TransferAnswer } from './leader-transfer.js';
@@ -35,8 +36,12 @@ import type {
 
 export type { ConfigurationRefusal, ProposalRefusal, Proposed } from './proposals.js';
 
+export type BacklogState = Pick<Readonly<Backlog>, 'baseIndex' | 'lastIndex' | 'bytes'>;
+
 /** `isActive` means that the member responded recently. */
-export type MemberProgress = Pick<Readonly<Progress>, 'state' | 'matchIndex' | 'isActive'>;
+export type MemberProgress = Pick<Readonly<Progress>, 'state' | 'matchIndex' | 'isActive'> & {
+  readonly backlog?: BacklogState | undefined;
+};
 
 export class Raft {
   private readonly replica: RaftReplica;
@@ -278,19 +283,31 @@ export class Raft {
   }
 
   /**
-   * Reports that a follower is being sent a snapshot at this index or a later one, so the log after it will be needed.
+   * Call before taking a requested snapshot. From then on the follower waits for compacted entries instead of needing another
+   * snapshot, so the host must fill the backlog or close it. Returns undefined if no snapshot is to be sent now.
    */
-  snapshotBegun(replica: ReplicaId, index: number): void {
-    const progress = this.replica.followers.get(replica);
-    if (progress?.state === 'snapshot') progress.snapshotBegun(index);
+  openBacklog(replica: ReplicaId): BacklogState | undefined {
+    return this.replica.replication.openBacklog(replica);
   }
 
-  /** Reports whether a snapshot's data was delivered and accepted. */
+  /** Supplies the entries that follow the last one of a follower's backlog. */
+  fillBacklog(replica: ReplicaId, entries: readonly Entry[]): void {
+    this.replica.followers.get(replica)?.backlog?.append(entries);
+    if (this.isLeader) this.replica.replication.wantAppends();
+  }
+
+  closeBacklog(replica: ReplicaId): void {
+    this.replica.followers.get(replica)?.closeBacklog();
+  }
+
+  /** Reports the index of the snapshot that a follower is being sent. */
+  snapshotBegun(replica: ReplicaId, index: number): void {
+    this.replica.followers.get(replica)?.snapshotBegun(index);
+  }
+
+  /** Reports whether a snapshot's data may have been delivered. If so, a probe finds out whether it was installed. */
   reportSnapshot(replica: ReplicaId, ok: boolean): void {
-    const progress = this.replica.followers.get(replica);
-    if (progress?.state !== 'snapshot') return;
-    progress.snapshotEnded(ok);
-    if (!ok) this.replica.replication.wantAppends();
+    this.replica.replication.onSnapshotEnded(replica, ok);
   }
 
   private get mayBeginReads(): boolean {
@@ -400,6 +417,12 @@ export class Raft {
   /** The data of the log entries in memory. */
   get logDataBytes(): number {
     return this.replica.log.allDataBytes;
+  }
+
+  /** The data of the committed entries that wait to be applied. */
+  get unappliedBytes(): number {
+    const { log } = this.replica;
+    return log.dataBytes(Math.max(log.applied + 1, log.firstIndex), log.committed);
   }
 
   /** The first index such that the entries from it on take at most about `maxBytes` of memory. */

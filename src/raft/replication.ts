@@ -1,5 +1,6 @@
 /** Log replication and snapshot installation, on both leader and follower (Raft §5.3, §7; thesis §10.2). */
 import { noReplica, type ReplicaId } from '../base/index.js';
+import { Backlog } from './backlog.js';
 import type { RaftLog } from './log.js';
 import type { Progress } from './progress.js';
 import type { ReplicaView } from './replica-view.js';
@@ -53,15 +54,16 @@ export class Replication {
   private sendAppend(to: ReplicaId, progress: Readonly<Progress>): boolean {
     const { clock, id, log, options, outbox, standing } = this.replica;
     const prevIndex = progress.nextIndex - 1;
-    const prevTerm = log.term(prevIndex);
+    const source = progress.backlog !== undefined && progress.nextIndex < log.firstIndex ? progress.backlog : log;
+    const prevTerm = source.term(prevIndex);
     if (prevTerm === undefined) {
       this.sendSnapshot(to, progress);
       return false;
     }
     // A follower does not respond while it installs a snapshot, so it gets only empty probes until it is done.
-    const hasEntries = progress.nextIndex <= log.lastIndex && !progress.isInstalling;
+    const hasEntries = progress.nextIndex <= source.lastIndex && !progress.isInstalling;
     if (!hasEntries && !progress.isSuspect && progress.state !== 'probe') return false;
-    const entries = hasEntries ? log.slice(progress.nextIndex, log.lastIndex, options.maxAppendBytes) : noEntries;
+    const entries = hasEntries ? source.slice(progress.nextIndex, source.lastIndex, options.maxAppendBytes) : noEntries;
     outbox.send({
       type: 'AppendRequest',
       from: id,
@@ -84,6 +86,23 @@ export class Replication {
     outbox.send({ type: 'SnapshotRequest', from: id, to, term: standing.currentTerm, snapshot });
   }
 
+  /** See `Raft.openBacklog`. */
+  openBacklog(to: ReplicaId): Backlog | undefined {
+    const { followers, log, standing } = this.replica;
+    const progress = followers.get(to);
+    if (progress?.state !== 'snapshot' || log.installingIndex > 0) return undefined;
+    progress.openBacklog(new Backlog(log.applied, log, standing.currentTerm));
+    return progress.backlog;
+  }
+
+  /** See `Raft.reportSnapshot`. */
+  onSnapshotEnded(to: ReplicaId, ok: boolean): void {
+    const progress = this.replica.followers.get(to);
+    if (progress === undefined || (progress.state !== 'snapshot' && !progress.awaitsSnapshot)) return;
+    progress.snapshotEnded(ok);
+    if (!ok) this.wantAppends();
+  }
+
   onAppendResponse(message: AppendResponse): void {
     const { clock, followers, log, proposals, standing, transfer } = this.replica;
     const progress = followers.get(message.from);
@@ -103,10 +122,11 @@ export class Replication {
     }
     const isNews = progress.accepted(message.index);
     const hasCaughtUp = progress.state === 'snapshot' && progress.matchIndex + 1 >= log.firstIndex;
-    const isProbed = progress.state === 'probe' && message.index >= progress.matchIndex;
+    // A slow disk may acknowledge old entries after the snapshot has arrived. Resuming there would need another snapshot.
+    const isProbed = progress.state === 'probe' && message.index >= progress.matchIndex && !progress.isInstalling;
     if (isProbed || hasCaughtUp) progress.becomeReplicate();
     if (progress.nextIndex <= log.lastIndex) this.wantAppends();
-    else if (progress.state === 'replicate') progress.endRestoring();
+    if (message.index >= log.committed) progress.noteCaughtUp();
     if (!isNews) return;
     proposals.maybeCommit();
     transfer.onAccepted(message.from, progress.matchIndex);

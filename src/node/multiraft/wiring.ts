@@ -50,6 +50,7 @@ import { Placement } from './replicas/placement.js';
 import { Replicas } from './replicas/replicas.js';
 import { RollbackWatch } from './replicas/rollback-watch.js';
 import { StateDamage } from './replicas/state-damage.js';
+import { LogRetention } from './snapshots/log-retention.js';
 import { SnapshotMover } from './snapshots/snapshot-mover.js';
 import { storeCounters, useBuckets } from './stores.js';
 import { LockResolver, type TransactionClient } from './transactions/lock-resolver.js';
@@ -172,14 +173,15 @@ export function buildReplication(
   const comparisons = new Comparisons({ ...shared, onOutvoted });
   const isUnfit = (node: NodeId): boolean => disks.isUnfit(node);
   const placement = new Placement({ ...shared, replicas, isUnfit, onReports: hooks.onReports });
-  const snapshots = new SnapshotMover({ ...shared, files: shared.snapshotFiles, halves });
-  return { saver, replicas, rollback, damage, onOutvoted, comparisons, placement, snapshots };
+  const retention = new LogRetention({ ...shared, peers });
+  const snapshots = new SnapshotMover({ ...shared, files: shared.snapshotFiles, halves, retention, isHeard });
+  return { saver, replicas, rollback, damage, onOutvoted, comparisons, placement, retention, snapshots };
 }
 
 /** Background work on logs and keys, and the components that only observe them. */
-export function buildMaintenance(shared: Shared, { replicas }: WithReplication) {
+export function buildMaintenance(shared: Shared, { replicas, retention }: WithReplication) {
   return {
-    trimmer: new LogTrimmer(shared),
+    trimmer: new LogTrimmer({ ...shared, retention }),
     sweeper: new ExpirySweeper({ ...shared, halves: replicas.halves }),
     bucketDrops: new BucketDrops(shared),
     uniqueRules: new UniqueRules(shared),
@@ -219,6 +221,7 @@ export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: Ho
   const duties = [
     ...[trimmer, disks, damage, peers, termChecks, readIndexes, changes, leases, bucketDrops, comparisons, placement],
     ...[lockResolver, writes, uniqueRules, splitNews, new LostSplitProposer(shared), bounds, built.scanSnapshots],
+    built.retention,
   ];
   const ticker = new Ticker({ clock, groups, peers, duties });
   const wasSplit = (shardId: ShardId): boolean => maps.halvesOf(shardId).length > 0;
@@ -295,7 +298,7 @@ export function counterSourcesOf(parts: HostParts, all: Components): Counting[] 
     ...[caches, all.rollback, all.turns, all.inbox, all.reads, all.writes, all.leases, all.answers, all.operations],
     ...[all.scans, all.changes, all.readIndexes, all.peers, all.outbox, all.trimmer, all.sweeper, all.snapshots],
     ...[all.replicas, all.disks, all.damage, all.comparisons, all.announcer, all.lockResolver, all.backups, all.bounds],
-    ...[all.termChecks, all.followerReads, all.scanSnapshots],
+    ...[all.termChecks, all.followerReads, all.scanSnapshots, all.retention],
     ...(parts.memory === undefined ? [] : [parts.memory]),
   ];
 }

@@ -64,6 +64,8 @@ const amounts: ReadonlySet<string> = new Set([
   'apiInflightRequests',
   'apiScansWaiting',
   'cachedBytes',
+  'catchUpLogBytes',
+  'catchUps',
   'clockErrorMs',
   'inflightOperations',
   'leaderlessCopies',

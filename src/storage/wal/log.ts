@@ -8,7 +8,7 @@
  * 3. A callback runs after its batch is durable, in the order of `commit` calls.
  * 4. A failed write poisons the log, and nothing is written afterwards: whether it reached the disk is unknowable
  *    (docs/pitfalls.md 34).
- * 5. A segment is removed only when no group needs a record in it.
+ * 5. A segment is removed only when no group or reader needs a record in it.
  */
 import {
   assert,
@@ -27,6 +27,7 @@ import type { Entry, HardState, SnapshotMetadata } from '../../raft/index.js';
 import { BatchWriter } from './batch-writer.js';
 import type { Disk } from './disk.js';
 import { GroupIndex } from './group-index.js';
+import { type LogPosition, SegmentReader } from './log-reader.js';
 import {
   batchHeaderBytes,
   RecordType,
@@ -38,7 +39,7 @@ import {
 } from './record.js';
 import { type Recovered, recover } from './recover.js';
 import { newSegment, type Segment, Segments } from './segments.js';
-import type { RecoveredGroup, Wal, WalOptions, WalStatistics } from './types.js';
+import type { LogReader, RecoveredGroup, Wal, WalOptions, WalStatistics } from './types.js';
 
 type Callback = (error: Error | undefined) => void;
 
@@ -157,6 +158,15 @@ class SegmentedWal implements Wal {
 
   segmentsBehind(shardId: ShardId): number {
     return this.current.sequence - this.index.oldestSegment(shardId, this.current.sequence);
+  }
+
+  openReader(shardId: ShardId, term: number): LogReader {
+    const durableEnd = (): LogPosition => ({ sequence: this.current.sequence, offset: this.position });
+    return new SegmentReader(this.segments, durableEnd, shardId, term);
+  }
+
+  get retainedBytes(): number {
+    return this.segments.retainedBytes;
   }
 
   commit(callback: Callback): void {

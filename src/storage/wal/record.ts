@@ -186,6 +186,12 @@ export type DecodedRecord =
   | { readonly type: 'HardState'; readonly shardId: ShardId; readonly hardState: HardState }
   | { readonly type: 'Tombstone'; readonly shardId: ShardId };
 
+/** The shard and the total size of the record at `at`, from its header. Neither is verified. */
+export const peekRecord = (bytes: Buffer, at: number): { readonly shardId: ShardId; readonly bytes: number } => ({
+  shardId: bytes.readUInt32BE(at + 8) as ShardId,
+  bytes: recordHeaderBytes + bytes.readUInt32BE(at),
+});
+
 /**
  * Decodes the record at `at`, and returns it with the offset of the next one. Undefined if it is incomplete or invalid.
  * `seed` comes from `recordSeed`.

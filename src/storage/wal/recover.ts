@@ -16,7 +16,7 @@ const hexadecimal = (sequence: number): string => sequence.toString(16).padStart
 export const segmentPath = (directory: string, sequence: number): string =>
   join(directory, `wal-${hexadecimal(sequence)}.log`);
 
-/** The path of a segment file that is no longer needed and waits to be recycled. */
+/** The path of a segment file that recovery does not need. It waits to be recycled, or for a reader. */
 export const sparePath = (directory: string, sequence: number): string =>
   join(directory, `spare-${hexadecimal(sequence)}.log`);
 

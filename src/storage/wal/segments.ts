@@ -6,6 +6,8 @@
  * 2. The file of a removed segment may be recycled. Zero-filling a new one writes as many bytes as the log itself, and
  *    stalls other I/O.
  * 3. A damaged segment is kept under another name.
+ * 4. A segment that only a reader needs is retained under the name of a spare file. Recovery loads the whole log into memory,
+ *    whereas it deletes those files unread.
  */
 import type { Disk, DiskFile } from './disk.js';
 import { encodeSegmentHeader } from './record.js';
@@ -18,6 +20,9 @@ export type Segment = {
   readonly file: DiskFile;
   readonly sizeBytes: number;
 };
+
+/** A reader needs the segments from `sequence` on. */
+type Reader = { readonly sequence: number };
 
 /** The maximum number of files kept for recycling. */
 const maxSpares = 4;
@@ -35,6 +40,10 @@ export class Segments {
   private readonly reusable = new Set<number>();
   private readonly spares: string[] = [];
   private collecting = false;
+  private readonly readers = new Set<Reader>();
+  /** The sizes of the segments that are retained for readers, in ascending order. */
+  private readonly retained = new Map<number, number>();
+  private isRemovingRetained = false;
 
   constructor(
     private readonly disk: Disk,
@@ -59,6 +68,61 @@ export class Segments {
 
   get isCollecting(): boolean {
     return this.collecting;
+  }
+
+  get retainedBytes(): number {
+    let total = 0;
+    for (const bytes of this.retained.values()) total += bytes;
+    return total;
+  }
+
+  addReader(reader: Reader): void {
+    this.readers.add(reader);
+  }
+
+  removeReader(reader: Reader): void {
+    this.readers.delete(reader);
+    void this.removeRetained();
+  }
+
+  private isNeededByReader(sequence: number): boolean {
+    return [...this.readers].some((reader) => reader.sequence <= sequence);
+  }
+
+  /** The bytes that a finished segment holds. */
+  sizeOf(sequence: number): number {
+    return this.sizes.get(sequence) ?? this.retained.get(sequence) ?? 0;
+  }
+
+  /** Reads from a segment that a reader needs. */
+  async read(sequence: number, offset: number, length: number): Promise<Buffer> {
+    const { directory } = this.options;
+    const openRetained = (): Promise<DiskFile> => this.disk.open(sparePath(directory, sequence));
+    // The segment may be renamed while it is being opened.
+    const file = await (this.retained.has(sequence)
+      ? openRetained()
+      : this.disk.open(segmentPath(directory, sequence)).catch(openRetained));
+    try {
+      return await file.read(offset, length);
+    } finally {
+      await file.close();
+    }
+  }
+
+  /** Removes the retained segments that no reader needs any more. */
+  async removeRetained(): Promise<void> {
+    if (this.isRemovingRetained) return;
+    this.isRemovingRetained = true;
+    try {
+      for (const sequence of this.retained.keys()) {
+        if (this.isNeededByReader(sequence)) break;
+        await this.disk.remove(sparePath(this.options.directory, sequence));
+        this.retained.delete(sequence);
+      }
+    } catch {
+      // The next collection tries again.
+    }
+    this.isRemovingRetained = false;
   }
 
   /** Registers a segment as part of the log. */
@@ -99,6 +163,7 @@ export class Segments {
         const path = segmentPath(this.options.directory, sequence);
         // A damaged segment is kept as evidence, but renamed so that the next start ignores it.
         if (this.damaged.has(sequence)) await this.disk.rename(path, `${path}.damaged`);
+        else if (this.isNeededByReader(sequence)) await this.retain(sequence, path);
         else if (this.reusable.has(sequence) && this.spares.length < maxSpares) await this.keepSpare(sequence, path);
         else await this.disk.remove(path);
         this.sizes.delete(sequence);
@@ -109,6 +174,12 @@ export class Segments {
       // again.
     }
     this.collecting = false;
+    await this.removeRetained();
+  }
+
+  private async retain(sequence: number, path: string): Promise<void> {
+    await this.disk.rename(path, sparePath(this.options.directory, sequence));
+    this.retained.set(sequence, this.sizeOf(sequence));
   }
 
   private async keepSpare(sequence: number, path: string): Promise<void> {

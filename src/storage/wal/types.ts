@@ -46,6 +46,21 @@ export type WalStatistics = {
   readonly writingMs: number;
 };
 
+/** Reads entries back from the log, and keeps their segments on disk. While a read runs, only `close` may be called. */
+export type LogReader = {
+  /**
+   * Scans about `maxBytes` more of the log, and returns the consecutive entries from index `from` that it finds, possibly none.
+   * Entry `from` must be durable, and follow all that were returned or skipped. Rejects with CORRUPT if the log is damaged.
+   */
+  read(from: number, maxBytes: number): Promise<readonly Entry[]>;
+  /**
+   * Declares that the entries up to `index` will not be read, which frees their segments if it is called regularly. No entry after
+   * `lastIndex` may have been appended yet.
+   */
+  skipTo(index: number, lastIndex: number): void;
+  close(): void;
+};
+
 /**
  * The node's write-ahead log, shared by its Raft groups. Appends are buffered in memory, and `commit` makes everything
  * appended so far durable with one write and sync. While a write is in flight, later appends accumulate for the next
@@ -97,6 +112,10 @@ export type Wal = {
    * should be released up to its applied index.
    */
   segmentsBehind(shardId: ShardId): number;
+  /** Opens a reader of the group's entries of `term` that are appended from now on, even if they are released. */
+  openReader(shardId: ShardId, term: number): LogReader;
+  /** The size of the segments that only readers need. They do not count in `statistics`, and do not outlive the process. */
+  readonly retainedBytes: number;
   /** The monotonic time at which the write in flight began, for the watchdog. Undefined if there is none. */
   readonly writingSinceMs: number | undefined;
   readonly isFull: boolean;

@@ -22,7 +22,7 @@ import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { ByteReader } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
-import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
+import { type Failure, type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
@@ -32,10 +32,13 @@ import { scanKeys } from './key-ranges.js';
 
 /** The delay before a sync starts. Writes that were in flight when the peer sent its clock arrive during it. */
 const graceMs = 300;
-const timeoutMs = 5000;
+/** The timeout of a request doubles within these bounds, until a peer with a slow disk can finish a sync. */
+const [minTimeoutMs, maxTimeoutMs] = [5000, 320_000];
 const usualObjectBytes = 512;
 /** The maximum number of catch-up rounds at the end of a full sync. After that, another full sync starts later. */
 const maxFinishes = 5;
+
+const fullSyncFrom = (node: NodeId): string => `${node} full`;
 
 export type SyncClientParts = {
   readonly clock: Clock;
@@ -57,6 +60,8 @@ export class SyncClient {
   /** The shards whose sync is scheduled or running. */
   private readonly busy = new Set<ShardId>();
   private toFill = new Map<NodeId, Set<ShardId>>();
+  /** The timeouts that were raised, by the name of the sync. Each lasts until that sync succeeds. */
+  private readonly timeoutsMs = new Map<string, number>();
   private isFilling = false;
   private isStopped = false;
   /**
@@ -101,9 +106,10 @@ export class SyncClient {
   private async takeMissing(copy: StoredReplica, node: NodeId, clock: () => NodeClock): Promise<boolean> {
     const { shardId } = copy;
     const session = ++this.sessions;
+    const sync = `${node} ${shardId}`;
     let from = 1;
     for (let step = 1; ; step++) {
-      const answer = await this.ask(node, PeerRequest.Missing, (writer) => {
+      const answer = await this.ask(node, sync, PeerRequest.Missing, (writer) => {
         writer.count(shardId);
         writer.count(session);
         writer.count(step);
@@ -121,25 +127,27 @@ export class SyncClient {
         await new Promise<void>((resolve) => copy.receive(updateBatch, encoded, resolve));
         await this.rest(encoded.length);
       }
-      if (next === 0) return isForgotten;
+      if (next === 0) {
+        this.timeoutsMs.delete(sync);
+        return isForgotten;
+      }
       from = next;
     }
   }
 
-  private ask(
+  private async ask(
     node: NodeId,
+    sync: string,
     request: PeerRequest,
     write: Parameters<LeaderlessPeers['ask']>[2],
   ): Promise<ByteReader | undefined> {
-    return new Promise((resolve) =>
-      this.parts.peers.ask(
-        node,
-        request,
-        write,
-        (answer) => resolve(typeof answer === 'string' ? undefined : answer),
-        timeoutMs,
-      ),
+    const { peers } = this.parts;
+    const timeoutMs = this.timeoutsMs.get(sync) ?? minTimeoutMs;
+    const answer = await new Promise<ByteReader | Failure>((resolve) =>
+      peers.ask(node, request, write, resolve, timeoutMs),
     );
+    if (answer === 'silent' && !peers.isAway(node)) this.timeoutsMs.set(sync, Math.min(2 * timeoutMs, maxTimeoutMs));
+    return typeof answer === 'string' ? undefined : answer;
   }
 
   /** Throttles the sync to the cluster's snapshot rate, so that it does not delay clients and other nodes. */
@@ -175,7 +183,7 @@ export class SyncClient {
     const { logger, buckets } = this.parts;
     const shards = copies.map(({ shardId }) => shardId);
     logger.info({ from: node, shards }, 'starting a full sync of leaderless replicas');
-    const begun = await this.ask(node, PeerRequest.Stretch, (writer) =>
+    const begun = await this.ask(node, fullSyncFrom(node), PeerRequest.Stretch, (writer) =>
       writeRangeRequest(writer, shards, 0, emptyBytes),
     );
     if (begun === undefined) return;
@@ -186,6 +194,7 @@ export class SyncClient {
       copy.floor = { seen: (clocks.get(shardId) as NodeClock).base, isDone: (key) => done.has(key) };
     }
     const isWhole = await this.fillBuckets(node, filled, buckets(), done);
+    if (isWhole) this.timeoutsMs.delete(fullSyncFrom(node));
     for (const copy of filled) {
       // `floor`, the state of the full sync, is cleared if more damage is found during the sync. The replica then no
       // longer knows which entries its peers had replaced, so the sync does not count.
@@ -243,7 +252,7 @@ export class SyncClient {
   ): Promise<Buffer | undefined> {
     const { store, places } = this.parts;
     const shards = copies.map(({ shardId }) => shardId);
-    const answer = await this.ask(node, PeerRequest.Stretch, (writer) =>
+    const answer = await this.ask(node, fullSyncFrom(node), PeerRequest.Stretch, (writer) =>
       writeRangeRequest(writer, shards, bucketId, after),
     );
     if (answer === undefined) return undefined;

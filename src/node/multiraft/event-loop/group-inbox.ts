@@ -1,10 +1,11 @@
 /** Delivers incoming Raft messages to the local groups, and notifies the groups when a peer node fails or returns. */
 import type { Clock, Logger, NodeId, ShardId } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
-import type { Contradiction, Message } from '../../../raft/index.js';
+import type { AppendRequest, Contradiction, Message } from '../../../raft/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { MemoryAdmission } from '../groups/memory-admission.js';
+import type { HostOptions } from '../groups/options.js';
 import type { PeersEvents, PeersMemory, RaftPeers } from './peers.js';
 import type { Ticker } from './ticker.js';
 
@@ -40,8 +41,14 @@ export type GroupInboxParts = {
   readonly rollback: RollbackPort;
   /** Whether the shard was split, so that its earliest log entries cover keys that now belong to other shards. */
   readonly wasSplit: (shardId: ShardId) => boolean;
+  readonly store: { readonly pendingWriteBytes: number };
+  readonly diskSpace?: { readonly isFull: boolean };
+  readonly options: Pick<HostOptions, 'limits'>;
   readonly memory?: MemoryAdmission | undefined;
 };
+
+/** The share of the limit on pending writes that one lagging replica may hold as unapplied entries. */
+const unappliedShare = 1 / 4;
 
 export class GroupInbox implements PeersEvents {
   readonly counters = { connectionsLost: 0 };
@@ -70,6 +77,7 @@ export class GroupInbox implements PeersEvents {
     // A replica that should not lead ignores a leadership transfer.
     if (message.type === 'TimeoutNow' && (group.damage !== undefined || fitness.refusesToLead(from))) return;
     if (message.type === 'AppendRequest' && message.entries.length > 0 && !fitness.takesEntries) return;
+    if (message.type === 'AppendRequest' && this.outrunsEngine(group, message)) return;
     if (message.type === 'AppendRequest' && memory?.takesEntries(message.entries) === false) return;
     const { raft } = group;
     if (message.type === 'AppendRequest' && message.prevIndex === 0 && this.needsSnapshot(group)) return;
@@ -84,6 +92,22 @@ export class GroupInbox implements PeersEvents {
     } catch (error) {
       groups.fail(error);
     }
+  }
+
+  /**
+   * A leader sends old entries as fast as the follower logs them, which may be much faster than its engine stores them. They are
+   * dropped while too much waits in memory, and the leader resends them.
+   */
+  private outrunsEngine(group: Group, { prevIndex, entries, commitIndex }: AppendRequest): boolean {
+    if (commitIndex < prevIndex + entries.length || entries.length === 0) return false;
+    const { store, diskSpace, options } = this.parts;
+    // Such a replica may apply nothing more, but its shard may need its acknowledgements to replace it or to delete keys.
+    if (group.damage !== undefined || diskSpace?.isFull === true) return false;
+    const { maxPendingWriteBytes } = options.limits;
+    return (
+      store.pendingWriteBytes > maxPendingWriteBytes ||
+      group.raft.unappliedBytes > unappliedShare * maxPendingWriteBytes
+    );
   }
 
   /**

@@ -9,7 +9,7 @@
  */
 import { type Moment, type NodeId, noReplica, type ReplicaId, type ShardId } from '../../../base/index.js';
 import type { ReplicaDifference } from '../../../protocol/wire/index.js';
-import type { Configuration, Raft } from '../../../raft/index.js';
+import type { BacklogState, Configuration, Raft } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
 import { CommandBuilder } from './command-builder.js';
 import type { Confirmation, LockedWrite, PendingOperation, PendingProposal, WaitingReads } from './pending.js';
@@ -17,6 +17,14 @@ import type { SpanOpener } from './span-opener.js';
 import { TakeoverCandidates } from './takeover-candidates.js';
 import { TransferBackoff } from './transfer-backoff.js';
 import { TransferTargets } from './transfer-targets.js';
+
+/** How the repair of a follower by a snapshot advances, as its leader sees it. */
+export type SnapshotProgress = {
+  /** The monotonic time of the last progress: in the transfer, the installation or the entries after it. */
+  readonly progressedMs?: number;
+  /** Why the last attempt was refused or failed, if there was no progress since. */
+  readonly failure?: string;
+};
 
 export class Group {
   readonly builder: CommandBuilder;
@@ -85,6 +93,11 @@ export class Group {
   readonly sendingSnapshots = new Set<ReplicaId>();
   /** How many of those snapshots the followers have begun to receive. A change of leader would restart them. */
   acceptedSnapshots = 0;
+  /** The backlogs of the followers that have their snapshot, and need entries after it that only this leader keeps. */
+  readonly catchingUp = new Set<BacklogState>();
+  readonly snapshotProgress = new Map<ReplicaId, SnapshotProgress>();
+  /** Whether this replica gave up leadership for its slow disk during a repair, and has not finished a repair since. */
+  hasInterruptedRepair = false;
   /** The event loop's callback for applied entries, cached to avoid a closure per turn. */
   onApplied: ((applied: readonly AppliedEntry[]) => void) | undefined;
   /** The last configuration that was merged into `nodes`. */
@@ -147,6 +160,15 @@ export class Group {
   /** Whether this replica is damaged and other replicas serve reads, lead and send snapshots in its place. */
   get isStoodInFor(): boolean {
     return this.damage !== undefined && this.hasStandIn;
+  }
+
+  /** Whether a change of leader would make a follower start again with another snapshot. */
+  get isRepairingFollower(): boolean {
+    return this.acceptedSnapshots > 0 || this.catchingUp.size > 0;
+  }
+
+  noteSnapshotFailure(replicaId: ReplicaId, failure: string): void {
+    this.snapshotProgress.set(replicaId, { ...this.snapshotProgress.get(replicaId), failure });
   }
 
   get isHeld(): boolean {

@@ -26,8 +26,8 @@ export type HostLimits = {
    */
   readonly trailingLogBytes: number;
   /**
-   * The log bytes that all groups together keep for members that are receiving a snapshot or have just installed one.
-   * Beyond it, those members need another snapshot.
+   * The log bytes that all groups together keep in memory for members that are receiving a snapshot or have just installed one.
+   * Beyond it, their entries are read back from disk.
    */
   readonly restoringLogBytes: number;
   /** The log is trimmed again once all groups together have appended this many bytes. */

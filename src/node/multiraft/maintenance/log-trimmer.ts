@@ -6,8 +6,8 @@
  *    marker), so a machine crash never leaves a gap between the two. It may leave memory as soon as it is applied,
  *    since the engine stores applied data asynchronously.
  * 2. Enough of the log stays in memory for members that lag a little. A member further behind gets a snapshot. If none
- *    lags, little is kept. The entries after a snapshot stay until its receiver has them, or it would need another
- *    snapshot.
+ *    lags, little is kept. The entries after a snapshot stay until its receiver has them, within a limit. The rest is
+ *    read back from disk (`log-retention.ts`).
  * 3. Retained entries that every member has are soon packed, that is, copied into a ring buffer. As objects with a
  *    medium lifetime, they would be the most expensive kind for V8 to collect.
  */
@@ -28,6 +28,7 @@ export type LogTrimmerParts = {
   readonly wal: Wal;
   readonly store: Pick<StateMachine, 'syncWritten'>;
   readonly groups: RaftGroups;
+  readonly retention: { readonly backlogBytes: number };
   readonly options: Pick<HostOptions, 'limits'>;
 };
 
@@ -149,7 +150,8 @@ export class LogTrimmer {
     if (index <= heldByAll) return index;
     const lagging = Math.max(heldByAll, Math.min(index, raft.indexForTrailingBytes(retainedLogBytes) - 1));
     if (lagging <= restoredTo) return lagging;
-    const maxBytes = restoringLogBytes / Math.max(1, this.restoringGroups);
+    const maxBytes =
+      Math.max(0, restoringLogBytes - this.parts.retention.backlogBytes) / Math.max(1, this.restoringGroups);
     return Math.min(lagging, Math.max(restoredTo, raft.indexForTrailingBytes(maxBytes) - 1));
   }
 }

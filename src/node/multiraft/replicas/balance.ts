@@ -1,7 +1,7 @@
 /**
  * Leader balancing. A leader that is not its shard's preferred one transfers leadership once the preferred replica is
  * alive and has caught up. Transfers are spread over several steps, so that a returning node is not flooded. A leader
- * first finishes the snapshots that it is sending, because the next leader would start them again.
+ * first lets the receivers of its snapshots catch up, because the next leader would start them again.
  */
 import { type Logger, type NodeId, noReplica, type ReplicaId } from '../../../base/index.js';
 import type { Group } from '../groups/group.js';
@@ -29,7 +29,7 @@ export function balanceLeaders(
   const moved: Group[] = [];
   for (const group of groups) {
     const { raft } = group;
-    if (!raft.isLeader || group.acceptedSnapshots > 0) continue;
+    if (!raft.isLeader || group.isRepairingFollower) continue;
     const { preferredLeader } = group;
     if (preferredLeader === noReplica || preferredLeader === group.replicaId) continue;
     if (isUnfit(group.preferredNode) || !group.handOverTries.mayTry(raft.currentTerm, nowMs)) continue;
@@ -59,6 +59,8 @@ export function giveUpLeading(
   return all.filter((group) => {
     const { raft, nodes, handOverTries, transferTurns } = group;
     if (!raft.isLeader || !handOverTries.mayTry(raft.currentTerm, nowMs)) return false;
+    // Sending a snapshot may be what slows a disk. The voters would then pass the transfer around without ever finishing it.
+    if (group.isRepairingFollower && group.hasInterruptedRepair) return false;
     const heirs = raft.configuration.voters.flatMap((replica) => {
       const node = nodes.get(replica);
       const isFit = replica !== group.replicaId && node !== undefined && !isUnfit(node) && mayTakeOver(group, replica);
@@ -69,6 +71,7 @@ export function giveUpLeading(
     const heir = heirs.find(({ replica }) => replica === target);
     if (heir === undefined) return false;
     handOverTries.note(raft.currentTerm, nowMs);
+    if (group.isRepairingFollower) group.hasInterruptedRepair = true;
     led.set(heir.node, ledBy(heir.node) + 1);
     return true;
   });

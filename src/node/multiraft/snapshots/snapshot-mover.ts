@@ -8,8 +8,8 @@
  *
  * Invariants:
  * 1. Chunks are staged in order. A duplicate is acknowledged again but written once.
- * 2. A lost message is resent after `retryMs`. After `maxTries` without progress, the transfer is abandoned and
- *    reported to the core, which requests another.
+ * 2. A lost message is resent after `retryMs`. A transfer may take any time. Only if the receiver is silent or makes
+ *    no progress is it abandoned and reported to the core, which requests another.
  * 3. This node runs at most one transfer per follower and shard, and at most `maxSending` in total. Together they send
  *    no more than the cluster map's `settings.snapshotBytesPerSecond`.
  */
@@ -20,6 +20,7 @@ import {
   isRingraftError,
   type Logger,
   messageOf,
+  type NodeId,
   type Random,
   RingraftError,
   supports,
@@ -39,6 +40,8 @@ import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
+import { InstallPoll } from './install-poll.js';
+import type { LogRetention, Retention } from './log-retention.js';
 import { SnapshotReceiver } from './snapshot-receiver.js';
 import { SnapshotTransfer, stepHeaders } from './snapshot-transfer.js';
 
@@ -58,6 +61,9 @@ export type SnapshotMoverParts = {
   readonly options: HostOptions;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
+  readonly retention: LogRetention;
+  /** Whether the node has sent a Raft envelope recently. */
+  readonly isHeard: (node: NodeId) => boolean;
   readonly halves: { prepareSnapshot(group: Group, arcEnd: number): Promise<void> };
 };
 
@@ -68,6 +74,8 @@ export class SnapshotMover {
   private readonly demand: Demand = () => this.parts.store.demand() + (this.parts.objects?.demand() ?? 0);
   private readonly progress = new Set<() => SentSnapshot>();
   private sending = 0;
+  /** When any transfer last made progress. */
+  private progressedMs = Number.NEGATIVE_INFINITY;
   private stopped = false;
   private sent = 0;
   private installed = 0;
@@ -82,6 +90,7 @@ export class SnapshotMover {
       ...(parts.diskSpace === undefined ? {} : { diskSpace: parts.diskSpace }),
       groups: parts.groups,
       demand: this.demand,
+      installSlices: () => parts.store.replacer.slices,
       preload: (group) => this.preload(group),
       makeSpace: (group, arcEnd) => this.makeSpace(group, arcEnd),
       onStaged: (group, request) => {
@@ -142,6 +151,7 @@ export class SnapshotMover {
     this.stopped = true;
     this.bandwidth.close();
     this.receiver.stop();
+    this.parts.retention.stop();
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
@@ -169,23 +179,26 @@ export class SnapshotMover {
     if (this.stopped || node === undefined) return;
     const report = (ok: boolean): void => {
       group.sendingSnapshots.delete(request.to);
-      group.raft.reportSnapshot(request.to, ok);
+      group.raft.reportSnapshot(request.to, ok && group.raft.currentTerm === request.term);
       this.parts.groups.mark(group);
     };
     if (group.sendingSnapshots.has(request.to)) return;
-    if (this.sending >= maxSending || group.isStoodInFor) {
+    group.sendingSnapshots.add(request.to);
+    const isQueued = this.sending >= maxSending;
+    // A transfer that waits for a slot advances as the running ones do.
+    if (isQueued) group.snapshotProgress.set(request.to, { progressedMs: this.progressedMs });
+    const retained = isQueued || group.isStoodInFor ? undefined : this.parts.retention.begin(group, request.to, node);
+    if (retained === undefined) {
       // The Raft core will request the snapshot again, and by then fewer transfers may be running or another replica
       // may lead. If no other replica can take over, a damaged state is sent anyway. Unreadable data aborts the
       // snapshot, but the snapshot may need only readable data.
       this.parts.clock.after(1000, () => report(false));
-      group.sendingSnapshots.add(request.to);
       return;
     }
-    group.sendingSnapshots.add(request.to);
     this.sending++;
     const fields = { shardId: group.shardId, to: node };
     const startedMs = this.parts.clock.nowMs();
-    this.transfer(group, request).then(
+    this.transfer(retained, request).then(
       (bytes) => {
         this.sending--;
         this.sent++;
@@ -197,23 +210,29 @@ export class SnapshotMover {
         this.sending--;
         if (!isRingraftError(error)) this.parts.groups.fail(error);
         this.parts.logger.warn({ ...fields, error: messageOf(error) }, 'a snapshot transfer failed');
-        this.parts.clock.after(500, () => report(false));
+        group.noteSnapshotFailure(request.to, messageOf(error));
+        // If only the last response was lost, the follower is installing the snapshot and needs the log behind it.
+        this.parts.clock.after(500, () => report(retained.isSent));
       },
     );
   }
 
-  private async transfer(group: Group, request: SnapshotRequest): Promise<number> {
-    const { bus, clock, random, store, options } = this.parts;
-    const node = group.nodes.get(request.to);
-    if (node === undefined) throw new RingraftError('UNREACHABLE', `no node holds replica ${request.to}`);
+  private async transfer(retained: Retention, request: SnapshotRequest): Promise<number> {
+    const { bus, clock, random, store, options, retention, isHeard } = this.parts;
+    const { group, nodeId: node } = retained;
+    const { raft } = group;
     const id = random.nextU32().toString(16) + random.nextU32().toString(16);
-    group.raft.snapshotBegun(request.to, group.raft.appliedIndex);
+    const subject = snapshotSubject(options.cluster, node, id);
+    const isWanted = (): boolean =>
+      !this.stopped && raft.currentTerm === request.term && raft.progressOf(request.to) !== undefined;
+    const onProgress = (): void => {
+      this.progressedMs = clock.nowMs();
+      group.snapshotProgress.set(request.to, { progressedMs: this.progressedMs });
+    };
     const source = await store.createSnapshot(group.shardId);
     const transfer = new SnapshotTransfer({
-      bus,
-      clock,
-      subject: snapshotSubject(options.cluster, node, id),
-      isWanted: () => !this.stopped && group.raft.isLeader && group.raft.currentTerm === request.term,
+      ...{ bus, clock, subject, isWanted, onProgress },
+      isReceiverAlive: () => isHeard(node),
       pacer: new ForegroundPacer(clock, this.demand, minSnapshotShare),
       bandwidth: this.bandwidth,
       onBytes: (bytes) => {
@@ -228,7 +247,7 @@ export class SnapshotMover {
     try {
       const { appliedIndex, appliedTerm, configuration, keptArc } = source.position;
       const snapshot: SnapshotMetadata = { index: appliedIndex, term: appliedTerm, configuration };
-      group.raft.snapshotBegun(request.to, appliedIndex);
+      if (isWanted()) raft.snapshotBegun(request.to, appliedIndex);
       const place = keptArc === undefined ? {} : { arcEnd: keptArc.end };
       await transfer.offer({ shardId: group.shardId, request: { ...request, snapshot }, ...place });
       group.acceptedSnapshots++;
@@ -236,6 +255,7 @@ export class SnapshotMover {
     } finally {
       this.progress.delete(progress);
       transfer.close();
+      if (transfer.isEndSent) retention.onSent(retained, () => new InstallPoll(this.parts, subject, onProgress));
       await source.close();
     }
   }

@@ -51,6 +51,8 @@ export type SnapshotReceiverParts = {
   readonly diskSpace?: Pick<DiskSpaceMonitor, 'isFull'>;
   readonly groups: RaftGroups;
   readonly demand: Demand;
+  /** A counter that rises while this node installs snapshots or clears space for them. */
+  readonly installSlices: () => number;
   /** Starts a preload, or returns undefined if the replica's snapshot must be staged. */
   readonly preload: (group: Group) => SnapshotPreload | undefined;
   /** Resolves once a snapshot whose range ends at `arcEnd` may be installed. Rejects if it may not. */
@@ -66,6 +68,8 @@ type Answer = (answer: SnapshotAnswer) => void;
 export class SnapshotReceiver {
   private readonly incoming = new Map<ShardId, Incoming>();
   private readonly staged = new Map<ShardId, ReceivedSnapshot>();
+  /** The subjects of the offers that are not answered yet. */
+  private readonly offers = new Set<string>();
   /** Serializes the steps of all transfers. */
   private work: Promise<void> = Promise.resolve();
   private readonly pacer: ForegroundPacer;
@@ -98,11 +102,17 @@ export class SnapshotReceiver {
       return;
     }
     const { kind, sequence } = step;
+    const work = this.bytes + this.parts.installSlices();
+    if (kind === 'poll' || (kind === 'begin' && this.offers.has(subject))) {
+      answer({ ack: -1, isBusy: true, work });
+      return;
+    }
+    if (kind === 'begin') this.offers.add(subject);
     const incoming = this.incomingOn(subject);
     if (incoming !== undefined && sequence === incoming.arrived + 1) incoming.arrived = sequence;
     else if (incoming !== undefined && sequence > incoming.staged && sequence <= incoming.arrived) {
       // The step still waits for its turn, as when the engine stalls writes. The sender must not give up.
-      answer({ ack: incoming.staged, isBusy: true });
+      answer({ ack: incoming.staged, isBusy: true, work });
       return;
     }
     // The payload is valid during this call only.
@@ -117,6 +127,7 @@ export class SnapshotReceiver {
         this.parts.logger.warn({ subject, error: messageOf(error) }, 'a snapshot could not be staged');
         answer({ error: messageOf(error) });
       }
+      if (kind === 'begin') this.offers.delete(subject);
       this.idleSinceMs = this.parts.clock.nowMs();
     });
   }

@@ -9,7 +9,8 @@
  *
  * Responses have kind `answer` and number 0. They go to the reply subject as JSON: `{"ack": seq}` (everything up to it
  * is staged) or `{"error": "..."}`. An acknowledgement with `"isBusy": true` answers a repeated step that the receiver
- * has and is still working on. Older senders take it for a plain acknowledgement.
+ * has and is still working on. Older senders take it for a plain acknowledgement. Its `work` is a number that changes
+ * while the receiver advances. A message of kind `poll` and number 0 asks for just that; older receivers refuse it.
  */
 import { crc32 } from 'node:zlib';
 import {
@@ -30,7 +31,9 @@ export type SnapshotBegin = {
   /** The exclusive end of the snapshot's ring range. Absent if the shard was never split. */
   readonly arcEnd?: number;
 };
-export type SnapshotAnswer = { readonly ack: number; readonly isBusy?: true } | { readonly error: string };
+export type SnapshotAnswer =
+  | { readonly ack: number; readonly isBusy?: true; readonly work?: number }
+  | { readonly error: string };
 const snapshotKindHeader = 'Snap-Kind';
 const snapshotSequenceHeader = 'Snap-Seq';
 const snapshotChecksumHeader = 'Snap-Crc';
@@ -52,13 +55,19 @@ export function stepOf({ headers, payload }: BusMessage): Step | undefined {
   return headers?.[snapshotChecksumHeader] === checksum(step) ? step : undefined;
 }
 
+/** Returns undefined unless the message is an intact response. */
+export function answerOf(message: BusMessage): SnapshotAnswer | undefined {
+  const step = stepOf(message);
+  return step && (JSON.parse(step.body.toString()) as SnapshotAnswer);
+}
+
 /** A chunk is small enough not to block the event loop noticeably on either side. */
 const chunkBytes = 64 * 1024;
 const windowChunks = 8;
 const retryMs = 1000;
 const maxTries = 8;
-/** The limit while the receiver says that it is busy. */
-const maxBusyTries = 120;
+/** How long a receiver that is alive may make no progress at all. */
+export const maxStallMs = 300_000;
 
 export class SnapshotTransfer {
   private readonly inbox: string;
@@ -70,6 +79,11 @@ export class SnapshotTransfer {
   /** The retransmissions since the last progress, and since the receiver last said that it is busy. */
   private tries = 0;
   private silentTries = 0;
+  /** The last step that the receiver has reported to be waiting for its disk, and its `work` at that time. */
+  private busySequence = Number.NEGATIVE_INFINITY;
+  private work: number | undefined;
+  /** Whether `end` was sent. The receiver may then install the snapshot even though the transfer fails. */
+  isEndSent = false;
   /** The bytes of the snapshot that were read so far. */
   bytes = 0;
 
@@ -80,6 +94,9 @@ export class SnapshotTransfer {
       readonly subject: string;
       /** Checked before each step. Returns false once the transfer is no longer needed. */
       readonly isWanted: () => boolean;
+      /** Whether the receiver's node sends Raft messages. */
+      readonly isReceiverAlive: () => boolean;
+      readonly onProgress: () => void;
       readonly pacer: ForegroundPacer;
       /** The rate limiter that each chunk waits for. */
       readonly bandwidth: TokenBucket;
@@ -123,6 +140,7 @@ export class SnapshotTransfer {
       }
     }
     await this.untilUnanswered(0);
+    this.isEndSent = true;
     this.post('end', ++sequence, emptyBytes);
     await this.untilUnanswered(0);
     return this.bytes;
@@ -145,17 +163,38 @@ export class SnapshotTransfer {
   private arm(): void {
     this.timer?.cancel();
     if (this.unanswered.length === 0) return;
-    this.timer = this.parts.clock.after(retryMs, () => {
-      if (++this.silentTries >= maxTries || ++this.tries >= maxBusyTries) {
-        this.fail(new RingraftError('TIMEOUT', 'the receiver of a snapshot does not answer'));
-        return;
-      }
-      for (const message of this.unanswered) {
-        this.parts.bandwidth.charge(message.body.length);
-        this.publish(message);
+    this.timer = this.parts.clock.after(retryMs, () => this.retry());
+  }
+
+  private retry(): void {
+    const { bandwidth, isReceiverAlive } = this.parts;
+    // The stream checks whether it is still wanted.
+    this.wake();
+    // A receiver of release 0.3 or older is silent while an offer waits for its disk.
+    if (this.unanswered[0]?.kind === 'begin' && isReceiverAlive()) this.silentTries = 0;
+    if (++this.silentTries >= maxTries) {
+      this.fail(new RingraftError('TIMEOUT', 'the receiver of a snapshot does not answer'));
+    } else if (++this.tries * retryMs >= maxStallMs) {
+      this.fail(
+        new RingraftError('TIMEOUT', `the receiver of a snapshot has made no progress for ${maxStallMs / 1000} s`),
+      );
+    } else {
+      for (const step of this.stepsToResend()) {
+        bandwidth.charge(step.body.length);
+        this.publish(step);
       }
       this.arm();
-    });
+    }
+  }
+
+  /** Resending the whole window to a receiver that is only slow would use up the bandwidth of all transfers. */
+  private stepsToResend(): readonly Step[] {
+    const [oldest] = this.unanswered;
+    if (oldest?.kind !== 'chunk') return this.unanswered;
+    // The receiver ignores the body of a chunk that it already has.
+    if (oldest.sequence <= this.busySequence) return [{ ...oldest, body: emptyBytes }];
+    const wasJustBusy = oldest.sequence === this.busySequence + 1;
+    return wasJustBusy ? [oldest] : this.unanswered;
   }
 
   private receive(message: BusMessage): void {
@@ -163,21 +202,31 @@ export class SnapshotTransfer {
       this.fail(new RingraftError('UNREACHABLE', 'nobody listens where the snapshot should go'));
       return;
     }
-    const step = stepOf(message);
-    if (step === undefined) return;
-    const answer = JSON.parse(step.body.toString()) as SnapshotAnswer;
+    const answer = answerOf(message);
+    if (answer === undefined) return;
     if ('error' in answer) {
       this.fail(new RingraftError('CONFLICT', answer.error));
       return;
     }
-    if (answer.isBusy === true) this.silentTries = 0;
+    if (answer.isBusy === true) this.noteBusy(answer.ack + 1, answer.work);
     const before = this.unanswered.length;
     this.unanswered = this.unanswered.filter(({ sequence }) => sequence > answer.ack);
     if (this.unanswered.length === before) return;
+    // An accepted offer is no progress yet, because the receiver may refuse every first chunk.
+    if (answer.ack > 0) this.parts.onProgress();
     this.tries = 0;
     this.silentTries = 0;
     this.arm();
     this.wake();
+  }
+
+  private noteBusy(sequence: number, work: number | undefined): void {
+    this.silentTries = 0;
+    this.busySequence = Math.max(this.busySequence, sequence);
+    if (work === this.work) return;
+    this.work = work;
+    this.tries = 0;
+    this.parts.onProgress();
   }
 
   private fail(error: RingraftError): void {
@@ -187,7 +236,8 @@ export class SnapshotTransfer {
 
   private async untilUnanswered(max: number): Promise<void> {
     for (;;) {
-      if (!this.parts.isWanted()) this.failure ??= new RingraftError('NOT_LEADER', 'leadership was lost');
+      if (!this.parts.isWanted())
+        this.failure ??= new RingraftError('NOT_LEADER', 'leadership was lost, or the replica has left the shard');
       if (this.failure !== undefined) throw this.failure;
       if (this.unanswered.length <= max) return;
       await new Promise<void>((resolve) => {

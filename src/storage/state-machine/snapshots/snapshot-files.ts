@@ -21,6 +21,8 @@ export type SnapshotFiles = {
 };
 
 const readBytes = 256 * 1024;
+/** A single sync of a whole snapshot could take so long that the sender sees no progress and gives up. */
+const maxUnsyncedBytes = 32 * 1024 * 1024;
 
 /** Stages snapshots as real files in one directory. */
 export function nodeSnapshotFiles(directory: string): SnapshotFiles {
@@ -34,9 +36,14 @@ export function nodeSnapshotFiles(directory: string): SnapshotFiles {
       while (taken.has(name));
       const path = join(directory, name);
       const handle = await open(path, 'wx');
+      let unsyncedBytes = 0;
       return {
         append: async (bytes) => {
           await handle.appendFile(bytes);
+          unsyncedBytes += bytes.length;
+          if (unsyncedBytes < maxUnsyncedBytes) return;
+          unsyncedBytes = 0;
+          await syncHandle(handle);
         },
         finish: async () => {
           await syncHandle(handle);

@@ -65,6 +65,8 @@ export class StateReplacer {
   /** The shards that are being removed, each with the pacer of its removal. */
   private readonly removing = new Map<ShardId, Pacer>();
   private isStopped = false;
+  /** The slices of work that installations and preloads have done. It rises for as long as one of them advances. */
+  slices = 0;
 
   constructor(private readonly parts: StateReplacerParts) {}
 
@@ -216,7 +218,13 @@ export class StateReplacer {
   }
 
   private pacer(): Pacer {
-    return new ForegroundPacer(this.parts.clock, this.parts.demand, minSnapshotShare);
+    const pacer = new ForegroundPacer(this.parts.clock, this.parts.demand, minSnapshotShare);
+    return {
+      rest: () => {
+        this.slices++;
+        return pacer.rest();
+      },
+    };
   }
 
   private async replacing<T>(

@@ -1,0 +1,213 @@
+/**
+ * Keeps a leader's log behind each snapshot, from the start of its transfer until the follower has caught up. Otherwise the
+ * follower of a busy shard would need one snapshot after another. Entries that have left memory (`log-trimmer.ts`) are read
+ * back from the write-ahead log into the follower's backlog in the Raft core.
+ *
+ * Invariants:
+ * 1. Every backlog of the core has a `Retention` here, and the two end together.
+ * 2. The log is kept only for a follower whose node is alive and makes progress.
+ * 3. Segments are kept only while the disk's reserve is safe. Without them, the follower depends on the log in memory.
+ */
+import { type Clock, type Logger, messageOf, type NodeId, type ReplicaId } from '../../../base/index.js';
+import type { BacklogState } from '../../../raft/index.js';
+import type { LogReader, Wal } from '../../../storage/wal/index.js';
+import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
+import type { RaftPeers } from '../event-loop/peers.js';
+import type { Group } from '../groups/group.js';
+import type { RaftGroups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import { maxStallMs } from './snapshot-transfer.js';
+
+/** Long enough for the follower's node to restart or to reconnect. */
+export const maxSilenceMs = 30_000;
+/** How long a follower must keep up. It easily falls behind again while its engine compacts the snapshot. */
+export const probationMs = 10_000;
+const reviewIntervalMs = 100;
+const maxBacklogBytes = 8 * 1024 * 1024;
+/** One read is parsed in one piece, during which clients wait. */
+const maxReadBytes = 512 * 1024;
+
+export type LogRetentionParts = {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly wal: Wal;
+  readonly diskSpace?: Pick<DiskSpaceMonitor, 'state'>;
+  readonly groups: RaftGroups;
+  readonly peers: Pick<RaftPeers, 'lastHeardMs'>;
+  readonly options: Pick<HostOptions, 'limits' | 'raft'>;
+};
+
+/** The log that is kept for one follower. */
+export type Retention = {
+  readonly group: Group;
+  readonly replicaId: ReplicaId;
+  readonly nodeId: NodeId;
+  readonly backlog: BacklogState;
+  readonly beganMs: number;
+  /** Undefined once the segments were released for lack of disk space. */
+  reader: LogReader | undefined;
+  isReading: boolean;
+  /** Whether the snapshot was delivered. */
+  isSent: boolean;
+  /** Open from the delivery of the snapshot until the follower acknowledges it. */
+  installPoll: { close(): void } | undefined;
+  matchIndex: number;
+  /** When the follower last needed more of the log than is kept for any lagging member. */
+  behindMs: number;
+};
+
+export class LogRetention {
+  private readonly all = new Set<Retention>();
+  private reviewedMs = Number.NEGATIVE_INFINITY;
+  private readonly totals = { catchUpEntriesRead: 0, catchUpsAbandoned: 0 };
+
+  constructor(private readonly parts: LogRetentionParts) {}
+
+  get counters(): Readonly<Record<string, number>> {
+    return { catchUps: this.all.size, catchUpLogBytes: this.parts.wal.retainedBytes, ...this.totals };
+  }
+
+  /** The memory that all backlogs take. */
+  get backlogBytes(): number {
+    let bytes = 0;
+    for (const { backlog } of this.all) bytes += backlog.bytes;
+    return bytes;
+  }
+
+  /** Must be called before the snapshot is taken. Returns undefined if the core no longer wants one. */
+  begin(group: Group, replicaId: ReplicaId, nodeId: NodeId): Retention | undefined {
+    const { raft, shardId } = group;
+    const backlog = raft.openBacklog(replicaId);
+    if (backlog === undefined) return undefined;
+    const nowMs = this.parts.clock.nowMs();
+    const retention = {
+      ...{ group, replicaId, nodeId, backlog, beganMs: nowMs, behindMs: nowMs },
+      ...{ isReading: false, isSent: false, installPoll: undefined },
+      reader: this.parts.wal.openReader(shardId, raft.currentTerm),
+      matchIndex: raft.progressOf(replicaId)?.matchIndex ?? 0,
+    };
+    this.all.add(retention);
+    return retention;
+  }
+
+  /** Called when the follower has, or may have, the whole snapshot. */
+  onSent(retention: Retention, startPoll: () => Retention['installPoll']): void {
+    if (!this.isCurrent(retention)) return;
+    retention.isSent = true;
+    retention.installPoll = startPoll();
+    retention.group.catchingUp.add(retention.backlog);
+  }
+
+  stop(): void {
+    for (const retention of this.all) this.end(retention);
+  }
+
+  check(nowMs: number): void {
+    if (this.all.size === 0) return;
+    const isReviewDue = Math.abs(nowMs - this.reviewedMs) >= reviewIntervalMs;
+    if (isReviewDue) this.reviewedMs = nowMs;
+    for (const retention of this.all) {
+      if (!this.isCurrent(retention)) this.end(retention);
+      else if (isReviewDue) this.review(retention, nowMs);
+      this.readBack(retention);
+    }
+  }
+
+  private isCurrent({ group, replicaId, backlog }: Retention): boolean {
+    return !group.isRemoved && group.raft.progressOf(replicaId)?.backlog === backlog;
+  }
+
+  private review(retention: Retention, nowMs: number): void {
+    const { wal, diskSpace, peers } = this.parts;
+    const { group, replicaId, nodeId, backlog, beganMs } = retention;
+    if (wal.isFull || (diskSpace !== undefined && diskSpace.state !== 'roomy')) {
+      retention.reader?.close();
+      retention.reader = undefined;
+    }
+    if (!retention.isReading) retention.reader?.skipTo(backlog.lastIndex, group.raft.lastIndex);
+    this.measure(retention, nowMs);
+    const progressedMs = Math.max(beganMs, group.snapshotProgress.get(replicaId)?.progressedMs ?? beganMs);
+    if (nowMs - retention.behindMs >= probationMs) {
+      group.hasInterruptedRepair = false;
+      this.end(retention);
+    } else if (retention.reader === undefined && needsDisk(retention)) {
+      this.abandon(retention, "this node's disk is nearly full");
+    } else if (nowMs - peers.lastHeardMs(nodeId) >= maxSilenceMs) {
+      this.abandon(retention, `${nodeId} has been silent for ${maxSilenceMs / 1000} s`);
+    } else if (nowMs - progressedMs >= maxStallMs) {
+      this.abandon(retention, `the replica has made no progress for ${maxStallMs / 1000} s`);
+    }
+  }
+
+  /** Notes the follower's progress and how far it is behind. */
+  private measure(retention: Retention, nowMs: number): void {
+    const { retainedLogBytes, trailingLogBytes } = this.parts.options.limits;
+    const { group, replicaId, backlog } = retention;
+    const { raft } = group;
+    const matchIndex = raft.progressOf(replicaId)?.matchIndex ?? 0;
+    if (matchIndex > retention.matchIndex) group.snapshotProgress.set(replicaId, { progressedMs: nowMs });
+    retention.matchIndex = matchIndex;
+    const isInstalled = matchIndex >= backlog.baseIndex;
+    if (isInstalled) {
+      retention.installPoll?.close();
+      retention.installPoll = undefined;
+    }
+    const isWithin = (bytes: number): boolean =>
+      isInstalled && (matchIndex >= raft.appliedIndex || matchIndex + 1 >= raft.indexForTrailingBytes(bytes));
+    if (!isWithin(retainedLogBytes)) retention.behindMs = nowMs;
+    // The other replicas keep only the trailing bytes, so that is all that the next leader could send.
+    if (isWithin(trailingLogBytes)) group.catchingUp.delete(backlog);
+    else if (retention.isSent) group.catchingUp.add(backlog);
+  }
+
+  /** Fills the backlog up to its share of the memory for restoring members. */
+  private readBack(retention: Retention): void {
+    const { groups, options } = this.parts;
+    const { group, replicaId, backlog, reader } = retention;
+    if (reader === undefined || retention.isReading || !retention.isSent || !needsDisk(retention)) return;
+    const shareBytes = Math.min(maxBacklogBytes, options.limits.restoringLogBytes / 4 / this.all.size);
+    const maxBytes = Math.max(options.raft.maxAppendBytes, Math.floor(shareBytes));
+    if (backlog.bytes >= maxBytes) return;
+    retention.isReading = true;
+    const afterRead = (action: () => void): void => {
+      retention.isReading = false;
+      if (retention.reader === reader && this.isCurrent(retention)) groups.guard(action);
+    };
+    reader.read(backlog.lastIndex + 1, Math.min(maxReadBytes, maxBytes)).then(
+      (entries) =>
+        afterRead(() => {
+          this.totals.catchUpEntriesRead += entries.length;
+          // A slow disk may take long to pass the records of other shards.
+          group.snapshotProgress.set(replicaId, { progressedMs: this.parts.clock.nowMs() });
+          group.raft.fillBacklog(replicaId, entries);
+          groups.mark(group);
+          this.readBack(retention);
+        }),
+      (error: unknown) => afterRead(() => this.abandon(retention, `cannot read the log: ${messageOf(error)}`)),
+    );
+  }
+
+  private abandon(retention: Retention, reason: string): void {
+    const { group, replicaId, nodeId } = retention;
+    this.totals.catchUpsAbandoned++;
+    group.noteSnapshotFailure(replicaId, reason);
+    this.parts.logger.warn(
+      { shardId: group.shardId, to: nodeId, reason },
+      'released the log behind a snapshot: the replica may need another snapshot',
+    );
+    this.end(retention);
+  }
+
+  private end(retention: Retention): void {
+    const { group, replicaId, backlog } = retention;
+    if (this.isCurrent(retention)) group.raft.closeBacklog(replicaId);
+    group.catchingUp.delete(backlog);
+    retention.installPoll?.close();
+    retention.reader?.close();
+    retention.reader = undefined;
+    this.all.delete(retention);
+  }
+}
+
+/** Whether there are entries between the backlog and the log in memory. */
+const needsDisk = ({ backlog, group }: Retention): boolean => backlog.lastIndex + 1 < group.raft.firstIndex;

@@ -1,0 +1,136 @@
+/**
+ * Reads the entries of one group and term back from the segments of the open log, in order. It scans the log from the
+ * position at which it was created, so appends need no index.
+ *
+ * Invariants:
+ * 1. The segments from `sequence` on stay on disk until the reader is closed.
+ * 2. Every returned record has a valid checksum. The records of other groups are skipped unverified: damage that hides a
+ *    record of this group shows as a gap in the indexes.
+ */
+import { RingraftError, type ShardId } from '../../base/index.js';
+import type { Entry } from '../../raft/index.js';
+import {
+  batchHeaderBytes,
+  decodeBatchHeader,
+  decodeRecord,
+  peekRecord,
+  recordHeaderBytes,
+  recordSeed,
+  segmentHeaderBytes,
+} from './record.js';
+import type { Segments } from './segments.js';
+import type { LogReader } from './types.js';
+
+export type LogPosition = { readonly sequence: number; readonly offset: number };
+
+/** All entries after `lastIndex` lie at or after this position. */
+type Bookmark = LogPosition & { readonly lastIndex: number };
+
+export class SegmentReader implements LogReader {
+  sequence: number;
+  private offset: number;
+  /** The batch that is being read. At or after its end, a batch header comes next. */
+  private batch = { end: 0, seed: 0 };
+  /** The size of the next record, if it did not fit in the last read. */
+  private recordBytes = 0;
+  /** At most one for each segment after the current one, in ascending order. */
+  private readonly bookmarks: Bookmark[] = [];
+
+  constructor(
+    private readonly segments: Segments,
+    private readonly durableEnd: () => LogPosition,
+    private readonly shardId: ShardId,
+    private readonly term: number,
+  ) {
+    ({ sequence: this.sequence, offset: this.offset } = durableEnd());
+    segments.addReader(this);
+  }
+
+  close(): void {
+    this.segments.removeReader(this);
+  }
+
+  skipTo(index: number, lastIndex: number): void {
+    const { bookmarks } = this;
+    const end = this.durableEnd();
+    if (end.sequence > (bookmarks.at(-1) ?? this).sequence) bookmarks.push({ ...end, lastIndex });
+    while (bookmarks[0] !== undefined && bookmarks[0].lastIndex <= index) {
+      const bookmark = bookmarks.shift() as Bookmark;
+      if (bookmark.sequence > this.sequence) this.moveTo(bookmark);
+    }
+  }
+
+  private moveTo({ sequence, offset }: LogPosition): void {
+    this.sequence = sequence;
+    this.offset = offset;
+    this.batch = { end: 0, seed: 0 };
+    this.recordBytes = 0;
+    void this.segments.removeRetained();
+  }
+
+  async read(from: number, maxBytes: number): Promise<readonly Entry[]> {
+    const { segments, sequence, offset } = this;
+    const end = this.durableEnd();
+    const leftBytes = (sequence === end.sequence ? end.offset : segments.sizeOf(sequence)) - offset;
+    if (leftBytes === 0 && sequence < end.sequence) {
+      this.moveTo({ sequence: sequence + 1, offset: segmentHeaderBytes });
+      return [];
+    }
+    const length = Math.min(leftBytes, Math.max(maxBytes, this.recordBytes, batchHeaderBytes));
+    const neededBytes = this.recordBytes;
+    const entries = length > 0 ? this.parse(await segments.read(sequence, offset, length), from) : [];
+    if (this.offset === offset && this.recordBytes <= neededBytes) throw this.damage(`entry ${from} is missing`);
+    return entries;
+  }
+
+  /** Consumes the complete headers and records of a page that begins at `offset`. */
+  private parse(page: Buffer, from: number): readonly Entry[] {
+    const start = this.offset;
+    const entries: Entry[] = [];
+    this.recordBytes = 0;
+    for (;;) {
+      const at = this.offset - start;
+      const isBetweenBatches = this.offset >= this.batch.end;
+      if (at + (isBetweenBatches ? batchHeaderBytes : recordHeaderBytes) > page.length) return entries;
+      if (isBetweenBatches) {
+        this.enterBatch(page, at);
+        continue;
+      }
+      const { shardId, bytes } = peekRecord(page, at);
+      if (this.offset + bytes > this.batch.end) throw this.damage('a record exceeds its batch');
+      if (shardId === this.shardId) {
+        if (at + bytes > page.length) {
+          this.recordBytes = bytes;
+          return entries;
+        }
+        this.takeRecord(page.subarray(at, at + bytes), from, entries);
+      }
+      this.offset += bytes;
+    }
+  }
+
+  private enterBatch(page: Buffer, at: number): void {
+    const header = decodeBatchHeader(page, at);
+    if (header === undefined) throw this.damage('a batch header is invalid');
+    this.offset += batchHeaderBytes;
+    this.batch = { end: this.offset + header.bytes, seed: recordSeed(header.number) };
+  }
+
+  /** Adds the record's entries to `entries`, which begin at index `from`. */
+  private takeRecord(bytes: Buffer, from: number, entries: Entry[]): void {
+    // The record is copied, or its entries would keep the whole page in memory.
+    const record = decodeRecord(Buffer.from(bytes), 0, bytes.length, this.batch.seed)?.record;
+    if (record === undefined) throw this.damage('a record has a wrong checksum');
+    if (record.type !== 'Entries') return;
+    for (const entry of record.entries) {
+      const next = from + entries.length;
+      if (entry.term !== this.term || entry.index < next) continue;
+      if (entry.index > next) throw this.damage(`entry ${next} is missing`);
+      entries.push(entry);
+    }
+  }
+
+  private damage(what: string): RingraftError {
+    return new RingraftError('CORRUPT', `log segment ${this.sequence} is damaged at byte ${this.offset}: ${what}`);
+  }
+}

@@ -247,6 +247,7 @@ class ClusterSimulation {
       operations: counts,
       checked: this.history.length,
       elections: this.elections,
+      entriesReadBack: sum('catchUpEntriesRead'),
       snapshots: sum('snapshotsInstalled'),
       configurations: this.cluster.checks.configurations,
       repairs: sum('replicasRebuilt'),

@@ -24,6 +24,7 @@ const noSums = { mapChanges: 0, splits: 0, valueFiles: 0, events: 0, virtualMs: 
 const summed = [
   'elections',
   'snapshots',
+  'entriesReadBack',
   'configurations',
   'repairs',
   'mapChanges',
@@ -77,6 +78,7 @@ async function manySeeds(given: Options): Promise<boolean> {
     operations: 0,
     elections: 0,
     snapshots: 0,
+    entriesReadBack: 0,
     configurations: 0,
     repairs: 0,
     proven: 0,
@@ -128,7 +130,7 @@ async function manySeeds(given: Options): Promise<boolean> {
         (isStore
           ? `${pairs.text}operations judged: ${sums.operations}\n`
           : `operations checked for linearizability: ${sums.operations}, of them ${sums.proven} quorum reads and ${sums.aged} of one replica\n`) +
-        `elections ${sums.elections}, snapshots ${sums.snapshots}, membership entries ${sums.configurations}, replicas rebuilt ${sums.repairs}${given.mode.isCluster ? `, map changes ${sums.mapChanges}` : ''}${given.mode.hasSplits ? `, splits ${sums.splits}` : ''}${given.mode.hasValueFiles ? `, value files taken back ${sums.valueFiles}` : ''}\n` +
+        `elections ${sums.elections}, snapshots ${sums.snapshots}, entries read back ${sums.entriesReadBack}, membership entries ${sums.configurations}, replicas rebuilt ${sums.repairs}${given.mode.isCluster ? `, map changes ${sums.mapChanges}` : ''}${given.mode.hasSplits ? `, splits ${sums.splits}` : ''}${given.mode.hasValueFiles ? `, value files taken back ${sums.valueFiles}` : ''}\n` +
         `leaderless buckets: ${sums.leaderlessWrites} writes, ${sums.leaderlessReads} reads judged\n` +
         `faults: ${kinds.join(', ') || 'none'}\n` +
         `failures: ${failures.map(({ seed, check }) => `${seed} (${check})`).join(', ') || 'none'}\n`,

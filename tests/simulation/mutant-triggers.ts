@@ -112,6 +112,7 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'snapshot-ignores-decisions': store('snapshot', ['snapshot'], 'reorder,slow-disk'),
   'snapshot-without-pause': store('snapshot', ['snapshot'], 'reorder,slow-disk'),
   'snapshot-reads-later-values': store('snapshot', ['snapshot']),
+  'log-trimmed-behind-snapshot': store('move', ['catch-up'], 'kill,loss,slow-disk'),
   'holder-ignores-its-key': store('lock', ['lock']),
   'history-fills-quota': store('history,quota', ['liveness']),
   'kept-ttl-restarts': store('ttl', ['write']),

@@ -6,7 +6,8 @@ export const retention = (
 ): Pick<HostLimits, 'retainedLogBytes' | 'trailingLogBytes' | 'restoringLogBytes'> => ({
   retainedLogBytes,
   trailingLogBytes: retainedLogBytes / 4,
-  restoringLogBytes: retainedLogBytes * 4,
+  // So little that the entries behind a snapshot are often read back from disk.
+  restoringLogBytes: retainedLogBytes * 1.5,
 });
 
 /** Memory is trimmed ten times as often as the disk. */

@@ -51,6 +51,8 @@ export type RunResult = {
   readonly checked: number;
   readonly elections: number;
   readonly snapshots: number;
+  /** The entries that leaders read back from disk for the receivers of snapshots. */
+  readonly entriesReadBack: number;
   readonly configurations: number;
   readonly repairs: number;
   /** The number of cluster map changes, in a self-managed cluster. */

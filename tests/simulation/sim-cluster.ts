@@ -33,6 +33,7 @@ import {
   type RequestedBucketSettings,
 } from '../../src/protocol/wire/index.js';
 import { usualSettings, usualTimings } from '../support/maps.js';
+import { CatchUpCheck } from './catch-up-check.js';
 import { Checks, Violation } from './checks.js';
 import { ClusterChecks } from './cluster-checks.js';
 import { Network } from './network.js';
@@ -87,6 +88,7 @@ export class SimCluster {
   readonly spares: SimNode[];
   /** Further machines that use the id of a node. They are checked like nodes, but are no members. */
   readonly duplicates: SimNode[] = [];
+  private readonly catchUps = new CatchUpCheck();
   private readonly nodeParts: NodeParts;
   readonly founding: ClusterMap;
   /** The permanently dead nodes. */
@@ -182,6 +184,7 @@ export class SimCluster {
     const node = this.founders.find(isRunning) ?? this.spares.find(isRunning) ?? this.duplicates.find(isRunning);
     if (node?.host === undefined) return;
     this.checks.observe(process, node.host);
+    this.catchUps.observe(process, node.host, node.diskSpace, this.checks, this.nodeParts.world.nowMs);
     this.truth.observe(process, node.host);
     this.truth.afterEvent();
   }

@@ -18,6 +18,7 @@ import {
   isWhole,
   restoreMembership,
 } from './agreement.js';
+import { CatchUpCheck } from './catch-up-check.js';
 import { Checks, Violation } from './checks.js';
 import { drawFaults, type Fault, faultKinds } from './faults.js';
 import { type IndexJudge, indexedParts } from './index-judge.js';
@@ -55,6 +56,7 @@ export async function runSeed(seed: number, options: RunOptions = {}): Promise<R
 class Simulation {
   private readonly world: World;
   private readonly network: Network;
+  private readonly catchUps = new CatchUpCheck();
   private readonly checks: Checks;
   private readonly probe: ReadIndexProbe;
   private readonly nodes: readonly SimNode[];
@@ -260,6 +262,7 @@ class Simulation {
     const node = this.nodes.find(({ id }) => id === process);
     if (node?.host === undefined) return;
     this.checks.observe(process, node.host);
+    this.catchUps.observe(process, node.host, node.diskSpace, this.checks, this.world.nowMs);
     this.leaderless?.observe(node);
     this.watches?.observe(node);
   }
@@ -313,7 +316,8 @@ class Simulation {
       operations: counts,
       checked: this.history.length,
       elections: this.checks.elections,
-      snapshots: this.snapshots,
+      snapshots: this.counted('snapshotsInstalled'),
+      entriesReadBack: this.counted('catchUpEntriesRead'),
       configurations: this.checks.configurations,
       repairs: this.nodes.reduce((sum, node) => sum + (node.host?.status.counters.replicasRebuilt ?? 0), 0),
       mapChanges: 0,
@@ -334,8 +338,8 @@ class Simulation {
     return this.everyWorkload.flatMap((workload) => workload.history);
   }
 
-  private get snapshots(): number {
-    return this.nodes.reduce((sum, node) => sum + (node.host?.status.counters.snapshotsInstalled ?? 0), 0);
+  private counted(name: string): number {
+    return this.nodes.reduce((sum, node) => sum + (node.host?.status.counters[name] ?? 0), 0);
   }
 
   /** Nodes whose replicas may still have to be replaced. */

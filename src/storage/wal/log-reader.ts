@@ -51,7 +51,7 @@ export class SegmentReader implements LogReader {
   }
 
   skipTo(index: number, lastIndex: number): void {
-    const { bookmarks } = this;
+    const bookmarks = this.bookmarks;
     const end = this.durableEnd();
     if (end.sequence > (bookmarks.at(-1) ?? this).sequence) bookmarks.push({ ...end, lastIndex });
     while (bookmarks[0] !== undefined && bookmarks[0].lastIndex <= index) {

@@ -8,6 +8,7 @@ import { KeptLease } from '../../../src/client/locks/index.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { LedBucket } from '../../../src/node/multiraft/quotas/led-bucket.js';
 import { WildcardFilter } from '../../../src/protocol/wire/index.js';
+import { catchUpMutants } from '../catch-up-mutants.js';
 import { clientMutants } from '../client-mutants.js';
 import { leaderlessSplitMutants } from '../leaderless-split-mutants.js';
 import { leaseMeetingMutants } from '../lease-mutants.js';
@@ -54,6 +55,7 @@ function scopeNotStored(): void {
 export const storeMutants = {
   ...leaseMeetingMutants,
   ...mirrorMutants,
+  ...catchUpMutants,
   ...clientMutants,
   ...apiMutants,
   ...recoveryMutants,

@@ -220,6 +220,7 @@ class StoreSimulation {
       operations: { ...run.counts, proven: 0, aged: 0 },
       checked: sum(({ judged }) => judged),
       elections: sum(({ cluster }) => cluster.checks.elections),
+      entriesReadBack: counted('catchUpEntriesRead'),
       snapshots: counted('snapshotsInstalled'),
       configurations: sum(({ cluster }) => cluster.checks.configurations),
       repairs: counted('replicasRebuilt'),

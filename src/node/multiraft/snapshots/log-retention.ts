@@ -12,14 +12,13 @@ import { type Clock, type Logger, messageOf, type NodeId, type ReplicaId } from 
 import type { BacklogState } from '../../../raft/index.js';
 import type { LogReader, Wal } from '../../../storage/wal/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
-import type { RaftPeers } from '../event-loop/peers.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { maxStallMs } from './snapshot-transfer.js';
 
 /** Long enough for the follower's node to restart or to reconnect. */
-export const maxSilenceMs = 30_000;
+const maxSilenceMs = 30_000;
 /** How long a follower must keep up. It easily falls behind again while its engine compacts the snapshot. */
 export const probationMs = 10_000;
 const reviewIntervalMs = 100;
@@ -33,7 +32,7 @@ export type LogRetentionParts = {
   readonly wal: Wal;
   readonly diskSpace?: Pick<DiskSpaceMonitor, 'state'>;
   readonly groups: RaftGroups;
-  readonly peers: Pick<RaftPeers, 'lastHeardMs'>;
+  readonly peers: { lastHeardMs(nodeId: NodeId): number };
   readonly options: Pick<HostOptions, 'limits' | 'raft'>;
 };
 

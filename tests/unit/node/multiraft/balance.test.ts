@@ -3,7 +3,7 @@ import { type ReplicaId, replicaId } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import { TransferBackoff } from '../../../../src/node/multiraft/groups/transfer-backoff.js';
 import { TransferTargets } from '../../../../src/node/multiraft/groups/transfer-targets.js';
-import { balanceLeaders, handOverAll } from '../../../../src/node/multiraft/replicas/balance.js';
+import { balanceLeaders, giveUpLeading, handOverAll } from '../../../../src/node/multiraft/replicas/balance.js';
 
 const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 
@@ -43,6 +43,16 @@ test('a preferred replica that does not take over, because its disk is full, is 
   leader.run(400_000);
   t.deepEqual(leader.asked.slice(0, 5), [0, 5000, 15_000, 35_000, 75_000]);
   t.is(leader.asked.length, 4 + Math.ceil((400_000 - 75_000) / 60_000));
+});
+
+test('a slow disk interrupts the repair of a follower once, and not again when the leadership returns', (t) => {
+  const { group: fake } = new Leader();
+  const raft = { ...fake.raft, configuration: { voters: [1, 2] }, status: { transferringTo: 0 } };
+  const parts = { raft, nodes: new Map([[2, 'n2']]), transferTurns: new TransferTargets(), isRepairingFollower: true };
+  const group = { ...fake, ...parts } as unknown as Group;
+  t.is(giveUpLeading([group], 0, () => false).length, 1);
+  raft.currentTerm += 2;
+  t.is(giveUpLeading([group], 60_000, () => false).length, 0);
 });
 
 test('one step transfers a sixteenth of the replicas of a node, and at least one', (t) => {

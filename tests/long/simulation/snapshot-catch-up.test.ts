@@ -1,0 +1,158 @@
+/**
+ * Goal: moves, restarts, leader balancing and slow disks cost no second snapshot, and a dead or hung follower releases the log.
+ * Method: simulated scenarios (`scenario.ts`) in which memory holds only a few entries.
+ */
+import test from '#ava';
+import type { MapShard } from '../../../src/protocol/wire/index.js';
+import { hasCaughtUp, untilCaughtUp } from '../../simulation/catching-up.js';
+import { clusterScenario } from '../../simulation/cluster-scenario.js';
+import { scenario } from '../../simulation/scenario.js';
+import {
+  counter,
+  failed,
+  forMinutes,
+  holdInstallation,
+  installed,
+  limits,
+  logFiles,
+  options,
+  returnBehind,
+  slowStaging,
+  snapshotBytesPerSecond,
+  untilReleased,
+  writeUntil,
+  writeUntilRetained,
+} from '../../simulation/snapshot-scenario.js';
+
+test(
+  'the learner of a move catches up with one snapshot',
+  clusterScenario(
+    { founders: 4, shards: 1, limits, management: { snapshotBytesPerSecond }, seeds: [1] },
+    async (t, s) => {
+      await s.begin();
+      await s.fill(10, 30_000);
+      const shard = s.map.shards[0] as MapShard;
+      const holders = shard.replicas.map(({ nodeId }) => nodeId);
+      const to = s.map.nodes.find(({ id }) => !holders.includes(id))?.id as string;
+      s.cluster.wasShardMoved = true;
+      s.order({ op: 'move', shard: shard.id, from: holders[0] as string, to });
+      const count = (text: string): number =>
+        s.lines.filter((line) => line.includes(`${text} {"shardId":${shard.id},`)).length;
+      for (let n = 0; n < 200 && count('promoting a new replica to voter') === 0; n++) {
+        await s.put('a', `${n}`.padEnd(3277, 'x'));
+        await s.run(100);
+      }
+      t.deepEqual([count('installed a snapshot'), count('promoting a new replica to voter')], [1, 1]);
+    },
+  ),
+);
+
+test(
+  'a follower that restarts after its installation resumes behind the snapshot',
+  scenario(options, async (t, s) => {
+    const node = await returnBehind(s);
+    s.when('installed a snapshot', () => {
+      node.crash(true);
+      s.world.at(2000, () => node.start());
+    });
+    await writeUntil(s, 'it catches up', () => hasCaughtUp(s, node));
+    t.is(installed(s), 1);
+  }),
+);
+
+test(
+  'the log is kept if only the last response of a transfer is lost',
+  scenario(options, async (t, s) => {
+    const node = await returnBehind(s);
+    let last: string | undefined;
+    s.traffic.lose(({ message: { headers, payload } }) => {
+      if (headers?.['Snap-Kind'] === 'end') last = headers['Snap-Seq'];
+      return headers !== undefined && payload.toString() === `{"ack":${last}}`;
+    });
+    await writeUntil(s, 'it catches up', () => hasCaughtUp(s, node));
+    t.deepEqual([installed(s), failed(s)], [1, 1]);
+  }),
+);
+
+test(
+  'a shard returns to its preferred leader only after the receiver of a snapshot has caught up',
+  scenario(options, async (t, s) => {
+    const preferred = s.leader();
+    const node = await returnBehind(s);
+    const resume = holdInstallation(node);
+    preferred.crash(true);
+    await s.until(() => s.groupOf(node, s.shard)?.installing === true, 20_000, 'the installation begins');
+    preferred.start();
+    s.world.at(4000, resume);
+    await writeUntil(s, 'it catches up', () => s.leaderOf(s.shard) === preferred && hasCaughtUp(s, node));
+    t.is(installed(s), 1);
+  }),
+);
+
+test(
+  'a follower with a slow engine takes the log no faster than it stores it',
+  scenario({ ...options, limits: { ...limits, maxPendingWriteBytes: 50_000 } }, async (t, s) => {
+    const node = await returnBehind(s);
+    const resume = holdInstallation(node);
+    await s.run(1000);
+    await s.fill(100, 10_000, 'later');
+    node.machine.weather.engineMs = 200;
+    resume();
+    let pendingBytes = 0;
+    const isDone = (): boolean => {
+      pendingBytes = Math.max(pendingBytes, node.store?.pendingWriteBytes ?? 0);
+      return hasCaughtUp(s, node);
+    };
+    await s.until(isDone, 60_000, 'it catches up');
+    t.is(installed(s), 1);
+    t.true(pendingBytes < 200_000, `${pendingBytes} bytes`);
+  }),
+);
+
+test(
+  'a follower that dies releases the log',
+  scenario(options, async (t, s) => {
+    const node = await returnBehind(s);
+    holdInstallation(node);
+    await writeUntilRetained(s, 300_000);
+    const files = await logFiles(s.leader());
+    node.crash(true);
+    await untilReleased(s, s.leader(), 32);
+    t.is(s.logged(`${node.id} has been silent for 30 s`), 1);
+    t.true((await logFiles(s.leader())) <= files - 9);
+  }),
+);
+
+test(
+  'an installation keeps the log for as long as it advances, and releases it when it hangs',
+  scenario(forMinutes, async (t, s) => {
+    const node = await returnBehind(s);
+    node.machine.weather.engineMs = 30_000;
+    await writeUntilRetained(s);
+    await s.run(45_000);
+    t.true(s.group(node, s.shard).installing);
+    node.machine.weather.engineMs = 400_000;
+    await s.run(275_000);
+    t.is(counter(s.leader(), 'catchUps'), 1);
+    await untilReleased(s, s.leader(), 100);
+    t.is(s.logged('the replica has made no progress for 300 s'), 1);
+    node.crash(true);
+  }),
+);
+
+for (const [what, delaysMs] of Object.entries({
+  'needs 12 s to create a file': { create: 12_000 },
+  'needs 3 s for each chunk': { append: 3000 },
+  'needs 130 s to sync a file': { finish: 130_000 },
+})) {
+  test(
+    `a receiver that ${what} gets one transfer, and few bytes twice`,
+    scenario(forMinutes, async (t, s) => {
+      slowStaging(s.follower(), delaysMs);
+      await untilCaughtUp(s, await returnBehind(s), 150_000);
+      t.deepEqual([installed(s), failed(s)], [1, 0]);
+      const sentBytes = counter(s.leader(), 'snapshotBytesSent');
+      t.true(sentBytes < 3 * 300_000, `${sentBytes} bytes`);
+    }),
+  );
+}

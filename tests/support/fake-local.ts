@@ -11,7 +11,7 @@ import type { LocalProcesses } from '../../src/tools/local-cluster/index.js';
 import { readMembership } from '../../src/tools/local-cluster/membership.js';
 import { type LocalState, readState, writeState } from '../../src/tools/local-cluster/state.js';
 import { FakeClient, hastyClock, kvctl, type Ran, type RunOptions } from './fake-client.js';
-import { aClusterMap, aMapShard } from './maps.js';
+import { aClusterMap, aMapShard, withoutSystem } from './maps.js';
 import { aNode, aShard } from './statuses.js';
 import { aNodeView, aView } from './views.js';
 
@@ -136,7 +136,7 @@ export class FakeLocal {
 
   private mapAnswer() {
     const shard = aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 2 ** 32 }, founding.map(nodeId));
-    const map = aClusterMap(this.members.map(nodeId), [shard]);
+    const map = withoutSystem(aClusterMap(this.members.map(nodeId), [shard]));
     return { map, leaders: [this.leader === undefined ? null : nodeId(this.leader)] };
   }
 

@@ -1,8 +1,9 @@
 /** The state in which a test may begin, or go on after a restart: nothing in the cluster is about to change by itself. */
+
+import { fetchView } from '../../src/client/admin/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import { levelOf } from '../../src/protocol/wire/index.js';
-import { areLeadersBalanced, missingOf } from '../../src/tools/health/index.js';
-import { situationOf } from '../../src/tools/local-cluster/index.js';
+import { areLeadersBalanced, fetchHealth, reasonNotBack } from '../../src/tools/health/index.js';
 
 const requestTimeoutMs = 2000;
 
@@ -11,11 +12,12 @@ const requestTimeoutMs = 2000;
  * nodes lead, and the replicas of these nodes have caught up. By default that is all nodes. Use it with `until`.
  */
 export async function checkSettled(client: RingraftClient, nodeIds?: readonly string[]): Promise<true> {
-  const situation = await situationOf(client, requestTimeoutMs);
-  const { view, map, nodes } = situation;
+  const view = await fetchView(client, requestTimeoutMs);
+  const health = await fetchHealth(client, requestTimeoutMs);
+  const { map, nodes } = health;
   const ids = nodeIds ?? nodes.map(({ id }) => id);
   for (const id of ids) {
-    const missing = missingOf(id, situation);
+    const missing = reasonNotBack(id, health, view);
     if (missing !== undefined) throw new Error(`${id} is not ready: ${JSON.stringify(missing)}`);
   }
   if (view.level !== undefined) {
@@ -26,6 +28,6 @@ export async function checkSettled(client: RingraftClient, nodeIds?: readonly st
       throw new Error('the feature level is rising');
   }
   if (view.moves.length + view.waitingMoves > 0) throw new Error('replicas are moving');
-  if (!areLeadersBalanced(situation)) throw new Error('leaderships are moving to the preferred nodes');
+  if (!areLeadersBalanced(health)) throw new Error('leaderships are moving to the preferred nodes');
   return true;
 }

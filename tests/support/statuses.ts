@@ -1,5 +1,5 @@
 /** Node statuses of a fake cluster, from which tests of kvctl start. */
-import { nodeId, RingraftError, replicaId, shardId } from '../../src/base/index.js';
+import { nodeId, RingraftError, replicaId, shardId, systemShardId } from '../../src/base/index.js';
 import type {
   ClusterMapAnswer,
   NodeStatus,
@@ -8,7 +8,7 @@ import type {
   ShardStatus,
 } from '../../src/protocol/wire/index.js';
 import { FakeClient } from './fake-client.js';
-import { aClusterMap, aMapNode, aMapShard } from './maps.js';
+import { aClusterMap, aMapNode, aMapShard, withoutSystem } from './maps.js';
 
 export const aShard = (fields: Partial<ShardStatus> = {}): ShardStatus => ({
   shardId: shardId(7),
@@ -94,10 +94,14 @@ const aMap = (): ClusterMapAnswer => ({
 /** A node's status, or the reason why it reports none. */
 export type Told = NodeStatus | 'down' | 'silent';
 
-/** Three nodes and shard 7 on all of them. */
+/** Three nodes and shard 7 on all of them. There is a system shard only if a node reports it. */
 export function clusterTelling(...told: readonly Told[]): FakeClient {
   const client = new FakeClient();
-  client.clusterMap = aMap();
+  const { map, leaders } = aMap();
+  const hasSystem = told.some(
+    (node) => typeof node !== 'string' && node.shards.some((shard) => shard.shardId === systemShardId),
+  );
+  client.clusterMap = { map: hasSystem ? map : withoutSystem(map), leaders };
   client.statusOf = (id) => {
     const status = told[ids.indexOf(id)];
     if (status === undefined || status === 'down') throw new RingraftError('UNREACHABLE', 'nobody listens');

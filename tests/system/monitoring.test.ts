@@ -23,10 +23,11 @@ const scrape = async (): Promise<string> => (await fetch(exporter.url)).text();
 
 /** A scrape leaves out a node that takes over two seconds to respond. */
 const scrapeAll = (): Promise<string> =>
-  until('every node is up and every shard has a leader', async () => {
+  until('every node is up and every shard has a leader and all its replicas', async () => {
     const text = await scrape();
     const isLed = valuesOf(text, 'ringraft_cluster_shards_without_leader')[0] === 0;
-    return isLed && !valuesOf(text, 'ringraft_up').includes(0) && text;
+    const isReplicated = valuesOf(text, 'ringraft_cluster_shards_under_replicated')[0] === 0;
+    return isLed && isReplicated && !valuesOf(text, 'ringraft_up').includes(0) && text;
   });
 
 /** `kvctl status` exits with 1 while the cluster is not healthy, as during a change of leaders. */
@@ -72,6 +73,7 @@ t.test('the exporter has the metrics of all nodes and of the cluster', async (t)
   t.same(valuesOf(text, 'ringraft_up'), [1, 1, 1]);
   t.same(valuesOf(text, 'ringraft_cluster_nodes'), [3]);
   t.same(valuesOf(text, 'ringraft_cluster_shards'), [2]);
+  t.same(valuesOf(text, 'ringraft_ready'), [1, 1, 1]);
   t.match(await cluster.output('metrics', 'n2'), /^ringraft_wal_sync_seconds_count\{.*node="n2".*\} [1-9]/m);
 });
 
@@ -88,7 +90,10 @@ t.test('the metrics and kvctl status say what the memory of a node is made of', 
 t.test('the console serves its page, and shows a healthy cluster', async (t) => {
   t.match(await (await fetch(ui.url)).text(), '<title>Ringraft');
   const look = await untilEvent<PollResult>('looks', 'look', (seen) => seen.cluster?.health === 'healthy');
-  t.equal(look.cluster?.sentence, 'Healthy: 3 nodes are up, and all 2 shards have a leader.');
+  t.equal(
+    look.cluster?.sentence,
+    'Healthy: 3 nodes are up, and all 2 shards have a leader. The cluster survives 1 node failure.',
+  );
 });
 
 t.test('the console writes, lists and watches keys', async (t) => {
@@ -169,7 +174,10 @@ t.test('a finished backup shows in status, the metrics and the console, and leav
 });
 
 t.test('both show a node that died, and end at Ctrl-C', async (t) => {
+  const hasMargin = (margin: number) => async () => valuesOf(await scrape(), 'ringraft_cluster_margin')[0] === margin;
+  await until('the cluster survives one failure', hasMargin(1));
   await cluster.signal('n3', 'SIGKILL');
+  await until('the margin is used up', hasMargin(0));
   t.match(await scrape(), /^ringraft_up\{.*node="n3".*\} 0$/m);
   const sentence =
     'Degraded: n3 is down. Reads and writes work; one more failure would stop 2 shards and the system shard. ' +

@@ -27,11 +27,24 @@ groups:
         annotations:
           summary: '{{ $labels.cluster }} has no cluster manager: replicas of dead nodes are not replaced'
       - alert: RingraftShardsShort
-        expr: sum by (cluster) (ringraft_shards_short) > 0
+        expr: ringraft_cluster_shards_under_replicated > 0 or on (cluster) sum by (cluster) (ringraft_shards_short) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value }} shards of {{ $labels.cluster }} have an unresponsive replica'
+          summary: '{{ $value }} shards of {{ $labels.cluster }} have fewer caught-up replicas than configured'
+      # A cluster with one replica never has a margin, and is not under-replicated.
+      - alert: RingraftNoMargin
+        expr: ringraft_cluster_margin == 0 and ringraft_cluster_shards_under_replicated > 0
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: 'One more node failure can stop a shard of {{ $labels.cluster }}'
+      - alert: RingraftWritesStopped
+        expr: ringraft_cluster_margin < 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'A shard of {{ $labels.cluster }} has too few usable replicas to accept writes'
       - alert: RingraftDiskFull
         expr: ringraft_disk_full == 1
         labels: { severity: critical }

@@ -1,4 +1,5 @@
 /** Admin requests to one node: status, metrics, leadership transfer, replica rebuild, backup and recovery. */
+
 import {
   afterEffect,
   type Clock,
@@ -10,6 +11,7 @@ import {
   RingraftError,
   systemShardId,
 } from '../../base/index.js';
+import { ClusterHealth, isVoting, type SurveyedNode } from '../../protocol/health/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   type AdminAnswer,
@@ -59,7 +61,7 @@ export class Administration {
   ) {}
 
   async nodeStatus(nodeId: string, timeoutMs: number, shardId?: number): Promise<NodeStatus> {
-    const request: AdminRequest = shardId === undefined ? { op: 'status' } : { op: 'status', shardId };
+    const request: AdminRequest = { op: 'status', withVoters: true, ...(shardId !== undefined && { shardId }) };
     const answer = await this.ask(asNodeId(nodeId), request, timeoutMs);
     if ('status' in answer) return answer.status;
     throw unexpected(nodeId);
@@ -155,7 +157,7 @@ export class Administration {
 
   /**
    * Tells the node to discard its replica of the shard and start a new one. Resolves once the rebuild has started.
-   * Rejects with NO_QUORUM if the other replicas are not a majority, and with WRONG_SHARD if there is no such shard or
+   * Rejects with NO_QUORUM if the other caught-up replicas are not a majority, and with WRONG_SHARD if there is no such shard or
    * replica.
    */
   async rebuildReplica(shard: number, node: string, timeoutMs: number): Promise<void> {
@@ -167,22 +169,26 @@ export class Administration {
     if (!replicas.some((replica) => replica.nodeId === nodeId)) {
       throw new RingraftError('WRONG_SHARD', `node ${nodeId} holds no replica of shard ${shard}`);
     }
-    const others = replicas.filter((replica) => replica.nodeId !== nodeId);
-    const voting = await Promise.all(others.map((replica) => this.votes(replica.nodeId, shard, timeoutMs)));
-    const votes = voting.filter(Boolean).length;
+    const nodes = await Promise.all(replicas.map((replica) => this.surveyed(replica.nodeId, shard, timeoutMs)));
+    const { excluded = [] } = new ClusterHealth({ ...map, shards: [found] }, nodes).shards[0] ?? {};
+    // A voter counts during an election too: the rebuild then waits for the new leader.
+    const unfit = excluded.filter(({ reason }) => reason.type !== 'leaderUnknown').map(({ node }) => node);
+    const isVoter = ({ status }: SurveyedNode): boolean =>
+      status?.shards.some((replica) => replica.shardId === shard && isVoting(replica)) === true;
+    const votes = nodes.filter((other) => other.id !== nodeId && isVoter(other) && !unfit.includes(other.id)).length;
     if (2 * votes <= replicas.length) {
-      const message = `without node ${nodeId} shard ${shard} has ${votes} voting replicas of ${replicas.length}: no majority to rebuild it from`;
+      const message = `without node ${nodeId} shard ${shard} has ${votes} caught-up voting replicas of ${replicas.length}: no majority to rebuild it from`;
       throw new RingraftError('NO_QUORUM', message);
     }
     await this.ask(nodeId, { op: 'rebuildReplica', shardId: shard }, timeoutMs);
   }
 
-  private async votes(nodeId: NodeId, shard: number, timeoutMs: number): Promise<boolean> {
+  private async surveyed(id: NodeId, shard: number, timeoutMs: number): Promise<SurveyedNode> {
     try {
-      const { shards } = await this.nodeStatus(nodeId, timeoutMs, shard);
-      return shards.some(({ shardId, role }) => shardId === shard && role !== 'damaged' && role !== 'learner');
+      return { id, state: 'up', status: await this.nodeStatus(id, timeoutMs, shard) };
     } catch (error) {
-      if (isRingraftError(error, 'UNREACHABLE') || isRingraftError(error, 'TIMEOUT')) return false;
+      if (isRingraftError(error, 'UNREACHABLE')) return { id, state: 'down', status: undefined };
+      if (isRingraftError(error, 'TIMEOUT')) return { id, state: 'silent', status: undefined };
       throw error;
     }
   }

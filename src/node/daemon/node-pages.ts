@@ -1,5 +1,6 @@
 /** A node's HTTP endpoints: metrics, liveness and readiness. */
 
+import { notReadyText, ownReasons } from '../../protocol/health/index.js';
 import { metricsContentType, metricsText, type Page } from '../../protocol/metrics/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 
@@ -9,17 +10,8 @@ export type NodeView = { readonly isStopping: () => boolean; status?: (() => Nod
 export const well: Page = { status: 200, text: 'ok' };
 export const unready = (why: string): Page => ({ status: 503, text: why });
 
-/** The reasons why the node is not ready. Empty if it participates in all of its shards. */
-export function reasonsNotReady({ shards, counters }: NodeStatus): readonly string[] {
-  const { leaderlessIncomplete = 0 } = counters;
-  return [
-    ...shards.flatMap(({ shardId, role, leaderNode }) => {
-      if (role === 'damaged') return [`the replica of shard ${shardId} waits to be replaced`];
-      return leaderNode === null ? [`shard ${shardId} has no leader that is known here`] : [];
-    }),
-    ...(leaderlessIncomplete > 0 ? [`${leaderlessIncomplete} leaderless copies are being filled`] : []),
-  ];
-}
+/** The reasons why the node is not ready. Empty if it votes and has caught up in all of its shards. */
+export const reasonsNotReady = (status: NodeStatus): readonly string[] => ownReasons(status).map(notReadyText);
 
 export const nodePages = (view: NodeView) => ({
   '/metrics': async (): Promise<Page> =>

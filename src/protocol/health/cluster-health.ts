@@ -92,7 +92,7 @@ export class ClusterHealth {
 
   /** The shards with fewer caught-up voters than the replication factor. */
   get underReplicated(): readonly ShardHealth[] {
-    return this.allShards.filter(({ caughtUp }) => caughtUp < this.map.replication);
+    return this.allShards.filter(({ caughtUp, state }) => state === 'lost' || caughtUp < this.map.replication);
   }
 
   /** The nodes that should run. A drained node may be stopped. */
@@ -102,11 +102,7 @@ export class ClusterHealth {
 
   /** Whether all nodes are ready, and every shard has the full margin that the replication factor allows. */
   get isReady(): boolean {
-    return (
-      this.underReplicated.length === 0 &&
-      this.allShards.every(({ excluded }) => excluded.length === 0) &&
-      this.expectedNodes.every((id) => this.reasonNotReady(id) === undefined)
-    );
+    return this.underReplicated.length === 0 && this.expectedNodes.every((id) => this.reasonNotReady(id) === undefined);
   }
 
   /** Judges one node alone. Returns undefined if it is ready. */

@@ -60,3 +60,8 @@ export function shortfallText({ underReplicated, map }: ClusterHealth): string |
   const lack = map.replication === 1 ? 'no caught-up replica' : `fewer than ${map.replication} caught-up replicas`;
   return `${shards} ${length === 1 ? 'has' : 'have'} ${lack}`;
 }
+
+export const marginText = (margin: number): string =>
+  margin > 0
+    ? `the cluster survives ${counted(margin, 'node failure')}`
+    : 'the cluster has no margin: one node failure can make keys unavailable';

@@ -1,5 +1,7 @@
 /** Defines the Prometheus metrics of a node. A value that only grows is a counter, and its name ends in `_total`. */
+
 import type { LatencySnapshot } from '../../base/index.js';
+import { ownReasons } from '../health/index.js';
 import { type NodeStatus, namedMemoryParts, type ShardStatus } from '../wire/index.js';
 
 type Labels = Readonly<Record<string, string>>;
@@ -21,6 +23,11 @@ export function collectNodeMetrics(status: NodeStatus, sink: MetricSink): void {
   noteDisk(status, sink);
   noteLatencies(status, sink);
   noteShards(status.shards, sink);
+  sink.gauge(
+    'ready',
+    '1 while the node votes and has caught up in all its shards',
+    ownReasons(status).length === 0 ? 1 : 0,
+  );
   noteMirrors(status, sink);
   noteCredentials(status, sink);
   noteBackup(status, sink);

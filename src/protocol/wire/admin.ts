@@ -74,7 +74,7 @@ export type ShardStatus = {
   readonly silentReplicas?: number;
   /** Set on a leader whose replicas have diverged. Absent if they are equal or have not been compared. */
   readonly difference?: Pick<ReplicaDifference, 'sides' | 'isDecided'>;
-  /** The Raft configuration, from a leader and from a replica that knows no leader. Older nodes omit it. */
+  /** With `withVoters`: the Raft configuration, from a leader or a replica that knows none. Older nodes omit it. */
   readonly voters?: readonly VoterStatus[];
   /** The other half of a joint configuration. */
   readonly outgoingVoters?: readonly VoterStatus[];
@@ -175,7 +175,7 @@ export type NodeStatus = {
 
 export type AdminRequest =
   /** With `shardId`, reports only that shard, in detail. An older node reports all shards, without detail. */
-  | { readonly op: 'status'; readonly shardId?: number }
+  | { readonly op: 'status'; readonly shardId?: number; readonly withVoters?: boolean }
   | { readonly op: 'transferLeader'; readonly shardId: number; readonly to: string }
   /**
    * Sent to the leader when a node's replica cannot continue: adds a new replica with this id on that node in its

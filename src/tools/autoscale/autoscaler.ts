@@ -26,6 +26,8 @@ export type AutoscalerParts = {
   /** Stops the autoscaler, even in the middle of a step. */
   readonly signal: AbortSignal;
   readonly look: () => Promise<Seen>;
+  /** Resolves with a description of the under-replicated shards, or undefined if there are none. */
+  readonly shortfall: () => Promise<string | undefined>;
   readonly order: (request: ManagerRequest) => Promise<unknown>;
   readonly keptStep: () => Promise<Step | undefined>;
   /** Stores the current step in the cluster, or clears it if `step` is undefined. */
@@ -129,6 +131,9 @@ export class Autoscaler {
       );
     }
     if (parts.clock.nowMs() - this.wish.sinceMs < calmMs) return;
+    // A drain would compete with the repair for the snapshot rate.
+    const shortfall = action === 'remove' ? await parts.shortfall() : undefined;
+    if (shortfall !== undefined) return this.logState(`no node is removed while ${shortfall}`);
     const verb = action === 'add' ? `adding ${step.node} in zone ${step.zone}` : `removing ${step.node}`;
     await this.keep(step, `${verb}: ${why} (${advice.reasons.join('; ')})`);
     if (action === 'remove') await this.order({ op: 'drain', node: step.node });

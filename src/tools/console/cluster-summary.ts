@@ -4,6 +4,7 @@
  */
 
 import { type NodeId, systemShardId } from '../../base/index.js';
+import { ClusterHealth } from '../../protocol/health/index.js';
 import {
   type ClusterMapAnswer,
   type ClusterView,
@@ -14,18 +15,17 @@ import {
   type NodeStatus,
   namedMemoryParts,
 } from '../../protocol/wire/index.js';
-import type { Availability, ClusterFinding, SurveyedNode } from '../health/index.js';
+import type { ClusterFinding, SurveyedNode } from '../health/index.js';
 import {
   copiedPartOf,
-  judgeAvailability,
   judgeBackup,
   judgeCluster,
   judgeMajorities,
   judgeNodes,
   judgeRecovery,
+  judgeReplicas,
   lastBackupOf,
   replacementOf,
-  reportedLeaders,
   shardsWithoutLeader,
   snapshotProgressOf,
   verdictOf,
@@ -57,25 +57,20 @@ export type Seen = ClusterMapAnswer & {
 const ringSize = 2 ** 32;
 
 /** The leaders are those that claim to lead, because one node's map response may name a leader that has died. */
-function shardsOf({ map, nodes }: Seen): readonly ShardSummary[] {
-  const told = reportedLeaders(map, nodes);
-  return map.shards.map(({ id, arcStart, arcEnd, replicas, leaving }, at) => {
+function shardsOf({ shards }: ClusterHealth): readonly ShardSummary[] {
+  return shards.map(({ shard: { id, arcStart, arcEnd, replicas, leaving }, leader }) => {
     return {
       id,
       start: arcStart / ringSize,
       end: arcEnd / ringSize,
       replicas: replicas.map(({ nodeId }) => nodeId),
       leaving,
-      leader: told[at] ?? null,
+      leader,
     };
   });
 }
 
-function nodeNews(
-  { status, state, id }: SurveyedNode,
-  { map, nodes, view, rates }: Seen,
-  availability: Availability,
-): NodeSummary {
+function nodeNews({ status, state, id }: SurveyedNode, { map, view, rates }: Seen, health: ClusterHealth): NodeSummary {
   const entry = map.nodes.find((node) => node.id === id) as MapNode;
   const managed = view?.nodes.find((node) => node.id === id);
   const rate = rates.get(id);
@@ -86,9 +81,9 @@ function nodeNews(
     state,
     condition: managed?.condition ?? entry.condition,
     leaving: managed?.leaving ?? 0,
-    canBeReplaced: replacementOf(id, map, nodes, availability) === 'possible',
+    canBeReplaced: replacementOf(id, health) === 'possible',
     replicas: onRing?.length ?? null,
-    leaders: onRing?.filter(({ role }) => role === 'leader').length ?? null,
+    leaders: status === undefined ? null : health.shards.filter(({ leader }) => leader === id).length,
     operationsPerSecond: rate === undefined ? null : Math.floor(rate.reads + rate.writes),
     memoryBytes: status?.memory.residentBytes ?? null,
     memoryParts: namedMemoryParts(status?.memory.parts),
@@ -125,7 +120,7 @@ const busyNews = ({ keys, advice }: BusyKeys): HotKeysSummary => ({
   advice,
 });
 
-function moveNews(move: MoveView, { shards }: Availability, statuses: readonly NodeStatus[]): MoveSummary {
+function moveNews(move: MoveView, { shards }: ClusterHealth, statuses: readonly NodeStatus[]): MoveSummary {
   const { shardId, from, to, phase, progress } = move;
   const snapshot = snapshotProgressOf(move, statuses) ?? null;
   const partOfLog = progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex));
@@ -145,15 +140,17 @@ const repeatsVerdict = (finding: ClusterFinding, silent: readonly NodeId[]): boo
   silent.some((id) => finding.text.startsWith(`${id} is `)) &&
   !finding.text.includes('are moved elsewhere in');
 
-function findingsOf(seen: Seen, leaders: readonly (NodeId | null)[], words: FormatFinding): readonly Finding[] {
+function findingsOf(seen: Seen, health: ClusterHealth, words: FormatFinding): readonly Finding[] {
   const { map, nodes, view, wallMs } = seen;
-  const unled = shardsWithoutLeader(map, leaders);
+  const unled = shardsWithoutLeader(health);
   const silent = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
-  const recovery = [...judgeMajorities(map, leaders, silent), ...judgeRecovery(map, wallMs)];
+  const recovery = [...judgeMajorities(health, silent), ...judgeRecovery(map, wallMs)];
   const backup = judgeBackup(lastBackupOf(nodes.map(({ status }) => status)));
   const ofManager = view === undefined ? [] : judgeCluster(view, unled);
   const found = [...ofManager.filter((one) => !repeatsVerdict(one, silent)), ...judgeNodes(nodes, view), ...backup];
-  const told = [...recovery, ...found].map((one): Finding => ({ severity: one.severity, text: words(one) }));
+  const told = [...recovery, ...judgeReplicas(health), ...found].map(
+    (one): Finding => ({ severity: one.severity, text: words(one) }),
+  );
   if (view === undefined) told.unshift({ severity: 'problem', text: 'nobody manages the cluster at the moment' });
   // Remove duplicates, because several checks may report the same finding.
   return told.filter(({ text }, at) => told.findIndex((other) => other.text === text) === at);
@@ -161,22 +158,22 @@ function findingsOf(seen: Seen, leaders: readonly (NodeId | null)[], words: Form
 
 export function clusterNews(seen: Seen, words: FormatFinding): ClusterSummary {
   const { map, nodes, view, changes, busy } = seen;
-  const shards = shardsOf(seen);
-  const leaders = shards.map(({ leader }) => leader as NodeId | null);
-  const findings = findingsOf(seen, leaders, words);
-  const availability = judgeAvailability(map, nodes);
+  const health = new ClusterHealth(map, nodes);
+  const shards = shardsOf(health);
+  const findings = findingsOf(seen, health, words);
+  const problems = findings.filter(({ severity }) => severity === 'problem').map(({ text }) => text);
   const statuses = nodes.flatMap(({ status }) => status ?? []);
-  const { state, sentence } = verdictOf(map, nodes);
+  const { state, sentence } = verdictOf(health, problems);
   return {
     cluster: map.cluster,
     manager: view?.manager ?? null,
     health: state,
     sentence,
     findings,
-    nodes: nodes.map((node) => nodeNews(node, seen, availability)),
+    nodes: nodes.map((node) => nodeNews(node, seen, health)),
     shards,
     buckets: map.buckets.filter(({ isRemoved }) => !isRemoved).map(bucketNews),
-    moves: (view?.moves ?? []).map((move) => moveNews(move, availability, statuses)),
+    moves: (view?.moves ?? []).map((move) => moveNews(move, health, statuses)),
     waitingMoves: view?.waitingMoves ?? 0,
     busy: busyNews(busy),
     lately: changes.map(({ atMs, summary }) => ({ atMs, text: summary })),

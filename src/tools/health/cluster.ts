@@ -1,6 +1,8 @@
-/** Cluster health checks, from the manager's view. Pure. */
-import type { NodeId, ShardId } from '../../base/index.js';
-import type { ClusterMap, ClusterView, NodeView } from '../../protocol/wire/index.js';
+/** Cluster health checks, from the manager's view and the health model. Pure. */
+
+import type { ShardId } from '../../base/index.js';
+import { type ClusterHealth, isServing, shortfallText } from '../../protocol/health/index.js';
+import type { ClusterView, NodeView } from '../../protocol/wire/index.js';
 import { judgeReportedFreeSpace } from './disks.js';
 import type { ClusterFinding } from './finding.js';
 
@@ -9,10 +11,29 @@ export const isNodeHealthy = ({ condition, liveness }: NodeView): boolean =>
   condition === 'drained' || (liveness === 'alive' && condition !== 'down');
 
 /** The shards that have no leader, or none that responds. */
-export const shardsWithoutLeader = ({ shards }: ClusterMap, leaders: readonly (NodeId | null)[]): readonly ShardId[] =>
-  shards.filter((_, at) => leaders[at] == null).map(({ id }) => id);
+export const shardsWithoutLeader = ({ shards }: ClusterHealth): readonly ShardId[] =>
+  shards.filter(({ leader }) => leader === null).map(({ shard }) => shard.id);
 
-/** The cluster is healthy if no finding has the severity `problem`. */
+/** Finds the responding nodes whose replicas do not count. A shard without a leader has a finding of its own. */
+export function judgeReplicas({ nodes, allShards }: ClusterHealth): readonly ClusterFinding[] {
+  const excluded = allShards.filter(isServing).flatMap((shard) => shard.excluded);
+  return nodes.flatMap(({ id, state }): readonly ClusterFinding[] => {
+    const own = excluded.filter(({ node }) => node === id);
+    const [first] = own;
+    if (state !== 'up' || first === undefined) return [];
+    return [{ type: 'replicasExcluded', severity: 'problem', ...first, count: own.length }];
+  });
+}
+
+/** The manager's findings and those of the health model. An under-replicated shard always yields a problem. */
+export function judgeManagedCluster(view: ClusterView, health: ClusterHealth): readonly ClusterFinding[] {
+  const findings = [...judgeCluster(view, shardsWithoutLeader(health)), ...judgeReplicas(health)];
+  const text = shortfallText(health);
+  if (text === undefined || findings.some(({ severity }) => severity === 'problem')) return findings;
+  return [...findings, { type: 'reported', severity: 'problem', text }];
+}
+
+/** The findings that follow from the manager's view. */
 export function judgeCluster(
   { nodes, moves, problems }: ClusterView,
   unled: readonly ShardId[],

@@ -1,5 +1,7 @@
 /** The results of health checks, as data: type, location and severity. The CLI and the console turn them into text. */
+
 import type { NodeId, ReplicaId, ShardId } from '../../base/index.js';
+import type { ReplicaReason } from '../../protocol/health/index.js';
 import type {
   ComparedDiskSpeed,
   Expiry,
@@ -66,6 +68,8 @@ export type NodeFinding =
   | LinkFinding
   /** A leafnode port admits connections without a login to the account of the nodes. */
   | Found<'leafPortOpen', 'warning', OfUsers & { url: string }>
+  /** The leaf connection of these nodes does not work, so they serve no JetStream consumers. */
+  | Found<'leafUnusable', 'problem', OfUsers & { problem: string }>
   /** The node's wall clock is `errorMs` ahead of the cluster's time, or behind if that is negative. */
   | Found<'clockWrong', 'warning', OfNode & { errorMs: number }>
   /** The node started from an older copy of its disk. `rebuilding` counts its replicas that do not vote again yet. */
@@ -93,13 +97,12 @@ export type ClusterFinding =
       OfNode & { condition: NodeCondition; liveness: Liveness; lastHeardAgoMs: number | null; isBeingReplaced?: true }
     >
   | Found<'noLeader', 'problem', { shards: readonly ShardId[] }>
+  /** The node responds, but `count` of its replicas do not count towards a majority. `reason` is that of the first. */
+  | Found<'replicasExcluded', 'problem', OfNode & { count: number; reason: ReplicaReason }>
   /** The node leads `count` shards whose replicas differ. */
   | Found<'shardsDiffer', 'problem', OfNode & { count: number }>
   /** A problem that the manager reported as text. */
   | Found<'reported', 'problem', { text: string }>;
-
-/** The replication lag that counts as normal. Under load, followers are always some hundred entries behind. */
-export const usualLagEntries = 1000;
 
 /** A replica and its node, which is undefined if it was not reported. */
 export type Member = { readonly replicaId: ReplicaId; readonly node: NodeId | undefined };

@@ -1,6 +1,5 @@
-export { type Availability, judgeAvailability, replacementOf } from './availability.js';
 export { bucketUsageOf, type UsedOfBucket } from './bucket-use.js';
-export { isNodeHealthy, judgeCluster, shardsWithoutLeader } from './cluster.js';
+export { isNodeHealthy, judgeCluster, judgeManagedCluster, judgeReplicas, shardsWithoutLeader } from './cluster.js';
 export {
   type AllComparisons,
   type BucketReplicas,
@@ -28,21 +27,26 @@ export type {
 export { type IndexProgress, indexProgress } from './indexes.js';
 export { judgeBackup, lastBackupOf } from './last-backup.js';
 export { judgeCopies, type ReplicaBacklog, waitingCopiesOf } from './leaderless-replicas.js';
-export { mapWithConfirmedLeaders, mapWithLeaders, reportedLeaders } from './leaders.js';
+export { mapWithLeaders } from './leaders.js';
 export { judgeLeafPorts } from './leaf-ports.js';
 export { heardOf } from './links.js';
 export { judgeClock, judgeNodes, judgeRollback, rebuildingOf } from './nodes.js';
 export { judgeMajorities, judgeRecovery } from './recovery.js';
+export { replacementOf } from './replacement.js';
 export {
   areLeadersBalanced,
-  missingOf,
-  type Needed,
-  type NotReadyReason,
-  type ReplicaLagReason,
-  reasonToKeep,
-  type Situation,
+  type NotBackReason,
+  reasonNotBack,
 } from './restart.js';
 export { judgeShard, memberOf, type SeenReplica } from './shard.js';
 export { copiedPartOf, minCopiedPart, type SnapshotProgress, snapshotProgressOf } from './snapshots.js';
-export { leaderAmong, type NodeState, replicaOf, type SurveyedNode, survey } from './survey.js';
+export {
+  fetchConfirmedHealth,
+  fetchHealth,
+  leaderAmong,
+  type NodeState,
+  replicaOf,
+  type SurveyedNode,
+  survey,
+} from './survey.js';
 export { type Verdict, verdictOf } from './verdict.js';

@@ -34,7 +34,7 @@ export const judgeNodes = (nodes: readonly SurveyedNode[], view: ClusterView | u
   ...nodes.flatMap(({ id, status }) => judgeSpeed(id, status?.diskSpeed)),
   ...nodes.flatMap(({ id, status }) => judgeCopies(id, status && waitingCopiesOf(status))),
   ...nodes.flatMap(({ id, status }) => judgeClock(id, status?.counters.clockErrorMs)),
-  ...judgeLeafPorts(nodes.map(({ id, status }) => ({ id, openLeafPorts: status?.openLeafPorts }))),
+  ...judgeLeafPorts(nodes.map(({ id, status }) => ({ id, ...status }))),
   ...judgeCredentials(nodes.map(({ id, status }) => ({ id, credentials: status?.credentials }))),
   ...nodes.flatMap(({ id, status }) =>
     status ? judgeRollback(id, rebuildingOf(status), status.counters.rollbacksFound) : [],

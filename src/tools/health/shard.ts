@@ -1,7 +1,9 @@
 /** Health checks for one shard, from the reports of all its nodes. Pure. */
+
 import type { NodeId, ReplicaId } from '../../base/index.js';
+import { usualLagEntries } from '../../protocol/health/index.js';
 import type { FollowerStatus, ShardDetail, ShardStatus } from '../../protocol/wire/index.js';
-import { type Member, type ShardFinding, usualLagEntries } from './finding.js';
+import type { Member, ShardFinding } from './finding.js';
 import { leaderAmong, type NodeState } from './survey.js';
 
 export type SeenReplica = {

@@ -1,20 +1,17 @@
 /** Queries the status of every node directly and in parallel. */
-import { isRingraftError, type NodeId } from '../../base/index.js';
+
+import { type Clock, isRingraftError, type NodeId, pause } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import type { NodeStatus, ShardStatus } from '../../protocol/wire/index.js';
+import { ClusterHealth, type NodeState, type ShardHealth, type SurveyedNode } from '../../protocol/health/index.js';
+import type { ShardStatus } from '../../protocol/wire/index.js';
 
-/** `silent`: the node is subscribed to its subject but does not respond. `down`: the subject has no subscriber. */
-export type NodeState = 'up' | 'silent' | 'down';
-
-export type SurveyedNode = {
-  readonly id: NodeId;
-  readonly state: NodeState;
-  /** Set only if the node is up. */
-  readonly status: NodeStatus | undefined;
-};
+export type { NodeState, SurveyedNode };
 
 /** The maximum wait for a response. A healthy node is faster, and a listing should not wait for unhealthy ones. */
 const maxAnswerMs = 2000;
+/** Longer than a leader transfer takes. */
+const transferMs = 300;
+const maxSurveys = 3;
 
 async function surveyedNode(
   client: RingraftClient,
@@ -38,6 +35,39 @@ export const survey = (
   timeoutMs: number,
   shardId?: number,
 ): Promise<readonly SurveyedNode[]> => Promise.all(ids.map((id) => surveyedNode(client, id, timeoutMs, shardId)));
+
+/** Surveys all nodes of the current map. It needs no manager. */
+export async function fetchHealth(client: RingraftClient, timeoutMs: number): Promise<ClusterHealth> {
+  const { map } = await client.map(timeoutMs);
+  const ids = map.nodes.map(({ id }) => id);
+  return new ClusterHealth(map, await survey(client, ids, timeoutMs));
+}
+
+const mayBeChanging = ({ state, excluded }: ShardHealth): boolean =>
+  state === 'noLeader' ||
+  (state === 'works' && excluded.some(({ reason }) => reason.type === 'leaderUnknown' || reason.type === 'missing'));
+
+/**
+ * Like `fetchHealth`, for a caller that does not poll. The reports disagree for a moment during a leader transfer or a
+ * split, so the survey is then repeated. A node that did not respond is not waited for again.
+ */
+export async function fetchConfirmedHealth(
+  client: RingraftClient,
+  clock: Clock,
+  timeoutMs: number,
+): Promise<ClusterHealth> {
+  let health = await fetchHealth(client, timeoutMs);
+  for (let surveys = 1; surveys < maxSurveys && health.allShards.some(mayBeChanging); surveys++) {
+    await pause(clock, transferMs);
+    const { map } = await client.map(timeoutMs);
+    const silent = health.nodes.filter(({ state }) => state === 'silent');
+    const nodes = map.nodes.map(
+      ({ id }) => silent.find((node) => node.id === id) ?? surveyedNode(client, id, timeoutMs, undefined),
+    );
+    health = new ClusterHealth(map, await Promise.all(nodes));
+  }
+  return health;
+}
 
 export const replicaOf = (node: SurveyedNode, shardId: number): ShardStatus | undefined =>
   node.status?.shards.find((shard) => shard.shardId === shardId);

@@ -2,42 +2,40 @@
  * The verdict on a cluster, which leads `kvctl status` and the console. It needs no manager, because it matters most when
  * there is none. Pure.
  */
-import { highest, type NodeId } from '../../base/index.js';
+
+import { highest, type NodeId, orderedPrefix } from '../../base/index.js';
 import { counted, formatAge, formatCount, listed, percent, shortList } from '../../base/text/index.js';
-import { ringSize } from '../../protocol/ring/index.js';
 import {
-  allShards,
-  type ClusterMap,
-  type MapBucket,
-  type MapShard,
-  type NodeStatus,
-} from '../../protocol/wire/index.js';
-import {
-  type Availability,
-  holdsOrdered,
+  type ClusterHealth,
   isDiskFull,
+  isLag,
   isServing,
-  judgeAvailability,
-  replacementOf,
-  type ShardAvailability,
+  marginText,
+  type ReplicaReason,
+  type ShardHealth,
   shardsWithoutQuorum,
-} from './availability.js';
+  shortfallText,
+} from '../../protocol/health/index.js';
+import { ringHash, ringSize } from '../../protocol/ring/index.js';
+import { allShards, isMoving, type MapBucket, type MapShard, type NodeStatus } from '../../protocol/wire/index.js';
 import { waitingCopiesOf } from './leaderless-replicas.js';
+import { replacementOf } from './replacement.js';
 import type { SurveyedNode } from './survey.js';
 
 export type Verdict = {
   /** `degraded`: something has failed, but every key can be read and written. `down`: some keys cannot. */
   readonly state: 'healthy' | 'degraded' | 'down';
   readonly sentence: string;
+  /** How many more nodes may fail before a shard or a strict leaderless quorum stops. -1 if one has stopped. */
+  readonly margin: number;
   /** The shards in which keys cannot be read or written, whatever their bucket. */
   readonly unavailableShards: readonly number[];
   /** The buckets that have such keys. */
   readonly unavailableBuckets: readonly string[];
 };
 
-type Seen = Availability & {
-  readonly map: ClusterMap;
-  readonly nodes: readonly SurveyedNode[];
+type Seen = Pick<ClusterHealth, 'map' | 'nodes' | 'shards' | 'system'> & {
+  readonly health: ClusterHealth;
   readonly buckets: readonly MapBucket[];
   readonly up: readonly NodeId[];
   /** The nodes that do not respond, except drained ones, which may be stopped. */
@@ -63,18 +61,34 @@ const isSharded = ({ merging, ringTag }: MapBucket): boolean => merging === unde
 const shareOf = (shards: readonly MapShard[]): string =>
   percent(shards.reduce((sum, { arcStart, arcEnd }) => sum + arcEnd - arcStart, 0) / ringSize);
 
+/** Whether an ordered bucket, all of whose keys are in one shard, is in this one. */
+function holdsOrdered({ arcStart, arcEnd }: MapShard, { ringTag }: MapBucket): boolean {
+  if (ringTag === undefined) return false;
+  const position = ringHash(orderedPrefix(ringTag));
+  return position >= arcStart && position < arcEnd;
+}
+
 /** The buckets whose keys depend on the leaders of these shards. */
-const bucketsIn = ({ buckets }: Seen, shards: readonly ShardAvailability[]): readonly MapBucket[] =>
+const bucketsIn = ({ buckets }: Seen, shards: readonly ShardHealth[]): readonly MapBucket[] =>
   buckets.filter((bucket) => shards.some(({ shard }) => isSharded(bucket) || holdsOrdered(shard, bucket)));
 
 /** What has failed, as clauses. */
-function causesOf({ map, nodes, away, shards, system }: Seen): readonly string[] {
-  const groups = system === undefined ? shards : [system, ...shards];
+function causesOf({ map, nodes, away, up, health }: Seen): readonly string[] {
   const idsOf = (some: readonly SurveyedNode[]): readonly NodeId[] => some.map(({ id }) => id);
   const where = (holds: (status: NodeStatus) => boolean): readonly NodeId[] =>
     idsOf(nodes.filter(({ status }) => status !== undefined && holds(status)));
-  const inAnyShard = (field: 'cutOff' | 'rebuilding'): readonly NodeId[] =>
-    idsOf(nodes.filter(({ id }) => groups.some((group) => group[field].includes(id))));
+  const excludedFor = (holds: (reason: ReplicaReason) => boolean, shards = health.allShards): readonly NodeId[] =>
+    up.filter((id) => shards.some(({ excluded }) => excluded.some(({ node, reason }) => node === id && holds(reason))));
+  const cutOff = excludedFor(({ type }) => type === 'cutOff');
+  const unled = excludedFor(({ type }) => type === 'leaderUnknown', health.allShards.filter(isServing));
+  // Moves and splits fill leaderless replicas too, and a node does not report which ones it fills.
+  const isReshaping = map.shards.some((shard) => isMoving(shard) || shard.isSplitting === true);
+  const rebuilding = new Set([
+    ...excludedFor(({ type }) => type === 'missing' || type === 'learner'),
+    ...where(({ shards }) => shards.some(({ role, damage }) => role === 'damaged' || damage !== null)),
+    ...up.filter((id) => !isReshaping && health.leaderlessReasonOf(id) !== undefined),
+  ]);
+  const withoutLeaf = where(({ leafProblem }) => leafProblem !== undefined);
   const differing = where(
     (status) =>
       waitingCopiesOf(status).differing > 0 || status.shards.some(({ difference }) => difference !== undefined),
@@ -83,8 +97,11 @@ function causesOf({ map, nodes, away, shards, system }: Seen): readonly string[]
   return [
     ...stated(idsOf(away.filter(({ state }) => state === 'down')), 'is down', 'are down'),
     ...stated(idsOf(away.filter(({ state }) => state === 'silent')), 'does not respond', 'do not respond'),
-    ...stated(inAnyShard('cutOff'), 'is cut off from other nodes', 'are cut off from other nodes'),
-    ...stated(inAnyShard('rebuilding'), 'has replicas to rebuild', 'have replicas to rebuild'),
+    ...stated(cutOff, 'is cut off from other nodes', 'are cut off from other nodes'),
+    ...stated([...rebuilding], 'has replicas to rebuild', 'have replicas to rebuild'),
+    ...stated(excludedFor(isLag), 'is catching up', 'are catching up'),
+    ...stated(unled, 'has replicas that follow no leader', 'have replicas that follow no leader'),
+    ...stated(withoutLeaf, 'serves no JetStream consumers', 'serve no JetStream consumers'),
     ...stated(where(isDiskFull), 'has a full disk', 'have full disks'),
     ...stated(differing, 'has found replicas that differ', 'have found replicas that differ'),
     ...stated(
@@ -102,6 +119,7 @@ const outages = {
   lost: ['has lost all replicas', 'have lost all replicas', 'are unavailable'],
   noMajority: ['has no majority', 'have no majority', 'are unavailable'],
   noLeader: ['has no leader', 'have no leader', 'are unavailable'],
+  catchingUp: ['has no caught-up majority', 'have no caught-up majority', 'cannot be written'],
   noSpace: ['has no disk space', 'have no disk space', 'cannot be written'],
 } as const;
 
@@ -126,7 +144,7 @@ const outageSentences = (seen: Seen): readonly string[] =>
 /** A bucket in `available` mode is read from any replica while a shard has no leader. */
 function staleReadSentences(seen: Seen): readonly string[] {
   const stopped = seen.shards.filter((each) => !isServing(each));
-  const dark = stopped.filter(({ state, voters }) => state === 'lost' || voters.length === 0);
+  const dark = stopped.filter(({ hasVoter }) => !hasVoter);
   const unreadable = bucketsIn(seen, dark);
   const readable = bucketsIn(seen, stopped).filter((each) => each.mode === 'available' && !unreadable.includes(each));
   if (readable.length === 0) return [];
@@ -152,9 +170,10 @@ function leaderlessSentences({ map, buckets, up, shards }: Seen): readonly strin
 }
 
 /** The worst that the failure of one more node would do. */
-function nextFailureText({ map, buckets, up, shards, system }: Seen): string {
-  const wouldStop = (each: ShardAvailability, node: NodeId): boolean =>
-    isServing(each) && each.spareVoters === 0 && each.voters.includes(node);
+function nextFailureText({ map, buckets, up, shards, system, health }: Seen): string {
+  if (health.margin > 1) return `they would survive ${health.margin} more failures`;
+  const wouldStop = (each: ShardHealth, node: NodeId): boolean =>
+    each.margin === 0 && each.voterSets.some(({ caughtUp }) => caughtUp.length === 0 || caughtUp.includes(node));
   const counts = up.map((node) => shards.filter((each) => wouldStop(each, node)).length);
   const most = highest(counts, 0);
   const others = (node: NodeId): readonly NodeId[] => up.filter((other) => other !== node);
@@ -172,11 +191,11 @@ function nextFailureText({ map, buckets, up, shards, system }: Seen): string {
 
 /** What becomes of the replicas of the nodes that are away. It announces a move only if the move can happen. */
 function replacementSentences(seen: Seen): readonly string[] {
-  const { map, nodes, away, system, up } = seen;
+  const { map, health, away, system, up } = seen;
   if (up.length === 0) return [];
-  if (system !== undefined && !isServing(system)) {
-    const lacks = system.state === 'noLeader' ? 'leader' : 'majority';
-    return [`The system shard has no ${lacks}, so no replica can move and no bucket or setting can change.`];
+  if (system !== undefined && system.state !== 'works' && system.state !== 'noSpace') {
+    const [lack] = outages[system.state];
+    return [`The system shard ${lack}, so no replica can move and no bucket or setting can change.`];
   }
   const all = allShards(map);
   const isPlaced = (id: NodeId): boolean => all.some(({ replicas }) => replicas.some(({ nodeId }) => nodeId === id));
@@ -184,7 +203,7 @@ function replacementSentences(seen: Seen): readonly string[] {
     .map(({ id }) => id)
     .filter((id) => isPlaced(id) || all.some(({ leaving }) => leaving.includes(id)));
   const whose = (replacement: string): readonly NodeId[] =>
-    holding.filter((id) => replacementOf(id, map, nodes, seen) === replacement);
+    holding.filter((id) => replacementOf(id, health) === replacement);
   const isWaitedFor = (id: NodeId): boolean =>
     isPlaced(id) && map.nodes.some((node) => node.id === id && node.condition === 'up');
   const about = (ids: readonly NodeId[], sentence: (who: string) => string): readonly string[] =>
@@ -203,34 +222,37 @@ function replacementSentences(seen: Seen): readonly string[] {
   ];
 }
 
-function healthySentence({ up, shards }: Seen): string {
+function healthySentence({ up, shards, health }: Seen): string {
   const led = shards.length === 1 ? 'the shard has' : `all ${formatCount(shards.length)} shards have`;
-  return `Healthy: ${counted(up.length, 'node')} ${up.length === 1 ? 'is' : 'are'} up, and ${led} a leader.`;
+  return `Healthy: ${counted(up.length, 'node')} ${up.length === 1 ? 'is' : 'are'} up, and ${led} a leader. ${capitalized(marginText(health.margin))}.`;
 }
 
-/** `nodes` are the survey of all nodes of the map. */
-export function verdictOf(map: ClusterMap, nodes: readonly SurveyedNode[]): Verdict {
-  const isDrained = (id: NodeId): boolean => map.nodes.some((node) => node.id === id && node.condition === 'drained');
+/** `problems` are the messages of the problems that are shown with the verdict. With any, the cluster is not healthy. */
+export function verdictOf(health: ClusterHealth, problems: readonly string[] = []): Verdict {
+  const { map, nodes, shards, system, expectedNodes } = health;
   const seen: Seen = {
-    ...{ map, nodes, ...judgeAvailability(map, nodes) },
+    ...{ health, map, nodes, shards, system },
     buckets: map.buckets.filter(({ isRemoved }) => !isRemoved),
     up: nodes.filter(({ state }) => state === 'up').map(({ id }) => id),
-    away: nodes.filter(({ id, state }) => state !== 'up' && !isDrained(id)),
+    away: nodes.filter(({ id, state }) => state !== 'up' && expectedNodes.includes(id)),
   };
   const stopped = seen.shards.filter((each) => each.state !== 'works' && bucketsIn(seen, [each]).length > 0);
   const withoutQuorum = (bucket: MapBucket): readonly MapShard[] => shardsWithoutQuorum(map, bucket, seen.up);
   const unavailable = new Set([...stopped.map(({ shard }) => shard), ...seen.buckets.flatMap(withoutQuorum)]);
   const withoutLeader = new Set(bucketsIn(seen, stopped));
   const facts = {
+    margin: health.margin,
     unavailableShards: [...unavailable].map(({ id }) => id).sort((a, b) => a - b),
     unavailableBuckets: seen.buckets
       .filter((bucket) => withoutLeader.has(bucket) || withoutQuorum(bucket).length > 0)
       .map(({ name }) => name),
   };
-  const causes = causesOf(seen);
-  const cause = causes.length === 0 ? [] : [`${causes.join('; ')}.`];
   const effects = [...outageSentences(seen), ...staleReadSentences(seen), ...leaderlessSentences(seen)];
   const outlook = replacementSentences(seen);
+  const causes = [...causesOf(seen)];
+  const otherCause = shortfallText(health) ?? problems[0]?.split(/\.(?: |$)/)[0];
+  if (causes.length + effects.length + outlook.length === 0 && otherCause !== undefined) causes.push(otherCause);
+  const cause = causes.length === 0 ? [] : [`${causes.join('; ')}.`];
   if (unavailable.size > 0) {
     return { state: 'down', sentence: ['Down:', ...cause, ...effects, ...outlook].join(' '), ...facts };
   }

@@ -24,7 +24,6 @@ export {
   type RestartStep,
   requireLocalNode,
   restartLocalNode,
-  situationOf,
   startLocalNode,
   stoppedByItself,
   untilEnded,

@@ -7,7 +7,7 @@ import { counted } from '../../base/text/index.js';
 import { fetchView } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import { levelOf, mapSubject, type NodeStatus } from '../../protocol/wire/index.js';
-import { mapWithLeaders } from '../health/index.js';
+import { fetchHealth } from '../health/index.js';
 import { logPathOf, logTail } from './paths.js';
 import { statOf } from './process-facts.js';
 import { type LocalPorts, systemPorts } from './processes.js';
@@ -85,13 +85,13 @@ async function lookAt(client: RingraftClient, { nodes }: LocalState): Promise<Fo
     marks[`${node.id} installs`] = installed;
     if (received > 0) missing.push(`${node.id} gets snapshots (${installed} installed)`);
   }
-  const { map, leaders } = await mapWithLeaders(client, requestTimeoutMs);
-  const led = leaders.filter((leader) => leader !== null).length;
+  const { map, shards } = await fetchHealth(client, requestTimeoutMs);
+  const led = shards.filter(({ leader }) => leader !== null).length;
   marks.led = led;
   marks.epoch = map.epoch;
   // A shard that had no surviving replica in a forced recovery has no leader until the operator empties it.
-  const lost = map.shards.filter(({ isLost }, at) => isLost === true && leaders[at] === null).length;
-  const isServing = led + lost === leaders.length && map.epoch > 0 && !statuses.includes(undefined);
+  const lost = shards.filter(({ state }) => state === 'lost').length;
+  const isServing = led + lost === shards.length && map.epoch > 0 && !statuses.includes(undefined);
   // Snapshot transfers alone do not prevent clients from using the cluster.
   if (isServing) {
     const isRising = levelOf(map) < newestFeatureLevel && (await isLevelRising(client, nodes));
@@ -99,7 +99,7 @@ async function lookAt(client: RingraftClient, { nodes }: LocalState): Promise<Fo
     return { missing: isRising ? ['the feature level is rising'] : [], marks, statuses: responses };
   }
   if (map.epoch === 0) missing.unshift('not every node has begun');
-  else if (led < leaders.length) missing.unshift(`${led} of ${counted(leaders.length, 'shard')} led`);
+  else if (led < shards.length) missing.unshift(`${led} of ${counted(shards.length, 'shard')} led`);
   return { missing, marks };
 }
 

@@ -2,18 +2,12 @@
  * Stops, starts and restarts single nodes of a local cluster, as in a rolling restart, without making a shard
  * unavailable.
  */
+
 import { pause, RingraftError } from '../../base/index.js';
 import { fetchView, type Waiter, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import {
-  areLeadersBalanced,
-  missingOf,
-  type Needed,
-  type NotReadyReason,
-  reasonToKeep,
-  type Situation,
-  survey,
-} from '../health/index.js';
+import type { Needed } from '../../protocol/health/index.js';
+import { areLeadersBalanced, fetchHealth, type NotBackReason, reasonNotBack } from '../health/index.js';
 import { readMembership } from './membership.js';
 import { memberIds, startNode } from './nodes.js';
 import { logPathOf, logTail } from './paths.js';
@@ -80,7 +74,7 @@ export function startLocalNode(control: LocalControl, id: string): LocalNode {
 /** What a restart is currently waiting for. */
 export type Obstacle =
   | { readonly type: 'needed'; readonly reason: Needed }
-  | { readonly type: 'notBack'; readonly reason: NotReadyReason }
+  | { readonly type: 'notBack'; readonly reason: NotBackReason }
   /** The cluster does not respond. */
   | { readonly type: 'unanswered'; readonly why: string };
 
@@ -128,26 +122,15 @@ async function lastChance({ processes, clock }: LocalControl, node: LocalNode, n
   if (processes.isRunning(node)) note({ type: 'leftStopping', node: node.id });
 }
 
-/**
- * Collects the data for deciding whether a node is caught up or may be stopped. It works for any cluster, not only a
- * local one.
- */
-export async function situationOf(client: RingraftClient, timeoutMs: number): Promise<Situation> {
-  const view = await fetchView(client, timeoutMs);
-  const { map } = await client.map(timeoutMs);
-  const ids = map.nodes.map(({ id }) => id);
-  return { view, map, nodes: await survey(client, ids, timeoutMs) };
-}
-
 function untilDispensable(control: LocalControl, client: RingraftClient, restart: Restart): Promise<boolean> {
   const { id, timeoutMs, note, inWords } = restart;
-  let obstacle: Obstacle = { type: 'unanswered', why: 'the manager has not answered' };
+  let obstacle: Obstacle = { type: 'unanswered', why: 'the cluster has not answered' };
   const meet = (met: Obstacle): void => {
     obstacle = met;
     note(met);
   };
   const look = async (): Promise<boolean> => {
-    const reason = reasonToKeep(id, await situationOf(client, control.timeoutMs));
+    const reason = (await fetchHealth(client, control.timeoutMs)).reasonToKeep(id);
     if (reason !== undefined) meet({ type: 'needed', reason });
     return reason === undefined;
   };
@@ -169,9 +152,10 @@ async function untilBack(control: LocalControl, client: RingraftClient, restart:
   const look = async (): Promise<boolean> => {
     hasDied = !control.processes.isRunning(started);
     if (hasDied) return true;
-    const situation = await situationOf(client, control.timeoutMs);
-    const isItself = situation.nodes.find((node) => node.id === id)?.status?.pid === started.pid;
-    const reason = isItself ? missingOf(id, situation) : ({ type: 'silent' } as const);
+    const view = await fetchView(client, control.timeoutMs);
+    const health = await fetchHealth(client, control.timeoutMs);
+    const isItself = health.nodes.find((node) => node.id === id)?.status?.pid === started.pid;
+    const reason = isItself ? reasonNotBack(id, health, view) : ({ type: 'silent' } as const);
     if (reason !== undefined) meet({ type: 'notBack', reason });
     return reason === undefined;
   };
@@ -189,6 +173,6 @@ async function untilBack(control: LocalControl, client: RingraftClient, restart:
 export async function untilLeadersBalanced(control: LocalControl, client: RingraftClient): Promise<void> {
   const deadlineMs = control.clock.nowMs() + maxBalancingMs;
   const look = async (): Promise<boolean> =>
-    control.clock.nowMs() >= deadlineMs || areLeadersBalanced(await situationOf(client, control.timeoutMs));
+    control.clock.nowMs() >= deadlineMs || areLeadersBalanced(await fetchHealth(client, control.timeoutMs));
   await waitUntil(control, { unmet: () => '', timeoutMs: undefined, look, onSilence: () => {} });
 }

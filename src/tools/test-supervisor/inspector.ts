@@ -1,7 +1,9 @@
 /** Asks the nodes of a test cluster who leads, and whether they are ready for the next test. */
+
 import { type NodeId, newestFeatureLevel, RingraftError, storedKeyIn, systemClock } from '../../base/index.js';
 import { fetchMap } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
+import { ClusterHealth } from '../../protocol/health/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
@@ -70,7 +72,7 @@ export class Inspector {
     return agreedLeader(await this.statuses(reachable), shard.id);
   }
 
-  /** Whether every node has the manager's map, knows the leader of each of its shards, has built all indexes and enforces the unique ones. */
+  /** Whether every node has the manager's map, is ready, has built all indexes and enforces the unique ones. */
   async isReady(nodes: readonly string[]): Promise<boolean> {
     const [map, statuses, maps] = await Promise.all([
       fetchMap(this.client, requestTimeoutMs),
@@ -86,10 +88,11 @@ export class Inspector {
         return state?.part === 1 && (state.isUnique === true || !isKeptUnique(index) || !hasShards);
       });
     };
+    const surveyed = statuses.map((status) => ({ id: status.nodeId, state: 'up', status }) as const);
     return (
       maps.every(({ epoch }) => epoch >= map.epoch) &&
       statuses.every(hasIndexes) &&
-      allShards(map).every(({ id }) => agreedLeader(statuses, id) !== undefined)
+      new ClusterHealth(map, surveyed).isReady
     );
   }
 

@@ -31,7 +31,7 @@ async function test(t: Test): Promise<void> {
     );
   };
 
-  await untilBothSay('Healthy: 3 nodes are up, and all 2 shards have a leader.');
+  await untilBothSay('Healthy: 3 nodes are up, and all 2 shards have a leader. The cluster survives 1 node failure.');
   await cluster.signal('n3', 'SIGKILL');
   await untilBothSay(
     'Degraded: n3 is down. Reads and writes work; one more failure would stop 2 shards and the system shard. ' +

@@ -72,7 +72,11 @@ async function test(): Promise<void> {
 
   await t.test("the first page shows the cluster's health", async (t) => {
     const page = await open('');
-    await page.getByRole('heading', { name: 'Healthy: 4 nodes are up, and all 4 shards have a leader.' }).waitFor();
+    await page
+      .getByRole('heading', {
+        name: 'Healthy: 4 nodes are up, and all 4 shards have a leader. The cluster survives 1 node failure.',
+      })
+      .waitFor();
     t.equal(await page.getByRole('row').count(), 5);
     await page.getByRole('slider').press('ArrowRight');
     const isHandedOver = page.getByText('takes over again when it is well');

@@ -164,9 +164,9 @@ t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t)
   link.heal();
   await untilFired('RingraftMirrorDiverged');
   await works('fault', 'kill', 'n3', '--detach');
-  await untilFired('RingraftNodeSilent', 'RingraftShardsShort');
+  await untilFired('RingraftNodeSilent', 'RingraftShardsShort', 'RingraftNoMargin');
   await works('fault', 'kill', 'n2', '--detach');
-  await untilFired('RingraftShardsWithoutLeader', 'RingraftUnmanaged');
+  await untilFired('RingraftShardsWithoutLeader', 'RingraftUnmanaged', 'RingraftWritesStopped');
   await exporter.stop();
   await untilFired('RingraftSilent');
 

@@ -34,7 +34,10 @@ const isDecided: Check = (value) => Array.isArray(value) && isText(value[0]) && 
 const recoverySteps: readonly unknown[] = ['map', 'replicas', 'freeze', 'commit'];
 
 const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>> = {
-  status: { shardId: optional('the number of a shard', isShardId) },
+  status: {
+    shardId: optional('the number of a shard', isShardId),
+    withVoters: optional('true or false', (value) => typeof value === 'boolean'),
+  },
   metrics: {},
   traffic: {},
   transferLeader: { shardId, to: node },

@@ -1,4 +1,5 @@
 /** Serves this node's admin subject. Requests are JSON, and so are the responses that carry no keys or values. */
+
 import {
   assertNever,
   type BucketId,
@@ -55,6 +56,7 @@ import type { DirectoryLevel } from '../replicas/directory-level.js';
 import { takeInLearner } from '../replicas/membership.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { parseAdminRequest } from './admin-requests.js';
+import { withoutVoters } from './status.js';
 import type { SystemShard } from './system-shard.js';
 
 export type AdminServerParts = {
@@ -141,8 +143,10 @@ export class AdminServer {
 
   private async execute(request: AdminRequest): Promise<AdminAnswer | ChangesAnswer> {
     switch (request.op) {
-      case 'status':
-        return { status: this.parts.status(request.shardId as ShardId | undefined) };
+      case 'status': {
+        const status = this.parts.status(request.shardId as ShardId | undefined);
+        return { status: request.withVoters === true ? status : withoutVoters(status) };
+      }
       case 'metrics':
         return { metrics: await metricsText([this.parts.status()]) };
       case 'traffic':

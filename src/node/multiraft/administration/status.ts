@@ -190,3 +190,9 @@ export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
     counters: parts.counters,
   };
 }
+
+/** With the voters of thousands of shards, a status exceeds one message, and not every client joins parts. */
+export const withoutVoters = (status: NodeStatus): NodeStatus => ({
+  ...status,
+  shards: status.shards.map(({ voters, outgoingVoters, ...rest }) => rest),
+});

@@ -1,8 +1,10 @@
 /** kvctl autoscale: adds and removes nodes according to the load, by running shell commands that the user supplies. */
+
 import { isNodeId, isRingraftError, RingraftError } from '../../../base/index.js';
 import { formatTime, parseCount, parseDuration, parseZone } from '../../../base/text/index.js';
 import { fetchBucket, fetchMap, isPassing, order } from '../../../client/admin/index.js';
 import { type Held, lock } from '../../../client/locks/index.js';
+import { shortfallText } from '../../../protocol/health/index.js';
 import {
   Autoscaler,
   type AutoscalerParts,
@@ -14,6 +16,7 @@ import {
   stepIn,
   stepWords,
 } from '../../autoscale/index.js';
+import { fetchHealth } from '../../health/index.js';
 import { exitCodes, json, jsonLine, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, text, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
@@ -110,6 +113,7 @@ async function partsFor(context: Context, policy: Policy, commands: Commands, he
     signal,
     say: loggerFor(context),
     look: loadPoller(client, timeoutMs),
+    shortfall: async () => shortfallText(await fetchHealth(client, timeoutMs)),
     order: (request) => order(client, request, timeoutMs),
     keptStep: () => keptStep(context, policy),
     async keepStep(step) {

@@ -1,7 +1,8 @@
 /** kvctl exporter: a Prometheus exporter that serves the metrics of all nodes and of the cluster at one endpoint. */
-import type { ShardId } from '../../../base/index.js';
+
 import { viewIfManaged } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
+import type { ClusterHealth } from '../../../protocol/health/index.js';
 import {
   type ClusterMetrics,
   metricsContentType,
@@ -9,22 +10,28 @@ import {
   openHttpEndpoint,
   type Page,
 } from '../../../protocol/metrics/index.js';
-import type { ClusterMap, ClusterView } from '../../../protocol/wire/index.js';
-import { judgeCluster, reportedLeaders, shardsWithoutLeader, survey } from '../../health/index.js';
+import type { ClusterView } from '../../../protocol/wire/index.js';
+import { fetchHealth, judgeManagedCluster, shardsWithoutLeader } from '../../health/index.js';
 import { exitCodes, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 
 const defaultAddress = '127.0.0.1:9717';
 
-type Seen = { readonly map: ClusterMap; readonly view: ClusterView | undefined };
-
-function clusterGauges({ map, view }: Seen, unled: readonly ShardId[]): ClusterMetrics['gauges'] {
-  const findings = view === undefined ? [] : judgeCluster(view, unled);
+function clusterGauges(health: ClusterHealth, view: ClusterView | undefined): ClusterMetrics['gauges'] {
+  const { map, margin, underReplicated } = health;
+  const unled = shardsWithoutLeader(health);
+  const findings = view === undefined ? [] : judgeManagedCluster(view, health);
   const problems = findings.filter(({ severity }) => severity === 'problem').length;
   return [
     { name: 'nodes', help: 'Nodes of the cluster', value: map.nodes.length },
     { name: 'shards', help: 'Shards of the cluster', value: map.shards.length },
     { name: 'shards_without_leader', help: 'Shards that no node that answers leads', value: unled.length },
+    { name: 'margin', help: 'Nodes that may fail before a shard stops; -1: one has stopped', value: margin },
+    {
+      name: 'shards_under_replicated',
+      help: 'Shards with fewer caught-up replicas than configured',
+      value: underReplicated.length,
+    },
     { name: 'managed', help: '1 while a node manages the cluster', value: view === undefined ? 0 : 1 },
     ...(view === undefined
       ? []
@@ -36,18 +43,16 @@ function clusterGauges({ map, view }: Seen, unled: readonly ShardId[]): ClusterM
 }
 
 async function scrape(client: RingraftClient, timeoutMs: number): Promise<Page> {
-  const { map } = await client.map(timeoutMs);
-  const ids = map.nodes.map(({ id }) => id);
-  const [nodes, view] = await Promise.all([
-    survey(client, ids, timeoutMs),
+  const [health, view] = await Promise.all([
+    fetchHealth(client, timeoutMs),
     // The node metrics are exported even if no manager responds.
     viewIfManaged(client, Math.min(timeoutMs, managerTimeoutMs)),
   ]);
-  const unled = shardsWithoutLeader(map, reportedLeaders(map, nodes));
+  const { map, nodes } = health;
   const figures = {
     cluster: map.cluster,
     silentNodes: nodes.filter(({ status }) => status === undefined).map(({ id }) => id),
-    gauges: clusterGauges({ map, view }, unled),
+    gauges: clusterGauges(health, view),
   };
   const statuses = nodes.flatMap(({ status }) => status ?? []);
   return { status: 200, text: await metricsText(statuses, figures), type: metricsContentType };

@@ -1,7 +1,9 @@
 /** kvctl status: the health of the cluster: which nodes run, which lead shards, and how far followers lag. */
+
 import { highest, type NodeId } from '../../../base/index.js';
 import { formatBytes, shortList } from '../../../base/text/index.js';
 import { checkCredentials } from '../../../client/connection/index.js';
+import type { ClusterHealth } from '../../../protocol/health/index.js';
 import type {
   ComparedDiskSpeed,
   LastBackup,
@@ -12,6 +14,7 @@ import type {
 } from '../../../protocol/wire/index.js';
 import {
   type CredentialFinding,
+  fetchConfirmedHealth,
   judgeBackup,
   judgeClock,
   judgeCopies,
@@ -20,15 +23,14 @@ import {
   judgeLeafPorts,
   judgeMajorities,
   judgeRecovery,
+  judgeReplicas,
   judgeRollback,
   judgeSpeed,
   lastBackupOf,
-  mapWithConfirmedLeaders,
   type RecoveryFinding,
   type ReplicaBacklog,
-  rebuildingOf,
+  type Severity,
   type SurveyedNode,
-  survey,
   type Verdict,
   verdictOf,
   waitingCopiesOf,
@@ -38,7 +40,7 @@ import { type Colors, colorsFor, exitCodes, json, table, write } from '../../ter
 import { type Command, flag } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { engineLine } from '../parts/engine-line.js';
-import { findingText, warningLines } from '../parts/findings.js';
+import { findingText } from '../parts/findings.js';
 import { memoryLine, memoryTable } from '../parts/memory-lines.js';
 import { differenceText } from '../parts/replica-differences.js';
 
@@ -60,7 +62,7 @@ type NodeRow = {
   readonly engine: string | null;
   /** The damaged replicas, which wait to be replaced. */
   readonly damaged: readonly { readonly shardId: number; readonly reason: string | null }[];
-  /** The number of damaged replicas plus new replicas that do not vote yet. */
+  /** The number of damaged replicas plus their replacements that do not vote yet. */
   readonly rebuilding: number;
   /** Set if every replica of the node is damaged, or is a learner with an empty log. */
   readonly isEmpty?: true;
@@ -75,6 +77,8 @@ type NodeRow = {
   readonly differing: readonly Differing[];
   /** The node's leafnode ports that need no login. Absent if there are none. */
   readonly openLeafPorts?: readonly string[];
+  /** Why the node cannot serve JetStream consumers. Absent if it can. */
+  readonly leafProblem?: string;
   /** The mirrors that this node replicates from their sources. Absent if there are none. */
   readonly mirrors?: NodeStatus['mirrors'];
   /** Every certificate and login that the node depends on, whether or not it expires soon. */
@@ -85,7 +89,15 @@ type NodeRow = {
 
 type Differing = Pick<ReplicaDifference, 'sides' | 'isDecided'> & { readonly shardId: number };
 
-function nodeRow({ id, status }: SurveyedNode, pid: number | null): NodeRow {
+/** A replica that a move is filling is not being rebuilt. */
+function rebuildingOn({ shards }: NodeStatus, id: NodeId, { allShards }: ClusterHealth): number {
+  const replacing = allShards.filter(({ excluded }) =>
+    excluded.some(({ node, reason }) => node === id && reason.type === 'learner'),
+  );
+  return replacing.length + shards.filter(({ role }) => role === 'damaged').length;
+}
+
+function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: ClusterHealth): NodeRow {
   if (status === undefined) {
     const nothing = { memoryBytes: null, replicas: 0, leaders: 0, maxLagEntries: 0, walBytes: null };
     return {
@@ -113,7 +125,7 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null): NodeRow {
     memoryBytes: status.memory.residentBytes,
     ...(status.memory.parts && { memoryParts: status.memory.parts }),
     replicas: status.shards.length,
-    leaders: leading.length,
+    leaders: health.allShards.filter(({ leader }) => leader === id).length,
     maxLagEntries: highest(
       leading.map(({ lagEntries }) => lagEntries ?? 0),
       0,
@@ -125,7 +137,7 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null): NodeRow {
     damaged: status.shards
       .filter(({ role }) => role === 'damaged')
       .map(({ shardId, damage }) => ({ shardId, reason: damage })),
-    rebuilding: rebuildingOf(status),
+    rebuilding: rebuildingOn(status, id, health),
     ...(unusable.length > 0 && unusable.length === status.shards.length && { isEmpty: true }),
     waitingCopies: waitingCopiesOf(status),
     ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
@@ -133,17 +145,22 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null): NodeRow {
     differing: leading.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
     ...(status.mirrors && { mirrors: status.mirrors }),
     ...(status.openLeafPorts && { openLeafPorts: status.openLeafPorts }),
+    ...(status.leafProblem && { leafProblem: status.leafProblem }),
     ...(status.credentials && { credentials: status.credentials }),
     ...(status.lastBackup === undefined ? {} : { lastBackup: status.lastBackup }),
   };
 }
 
+type Finding = { readonly severity: Severity; readonly message: string };
+
 type Found = {
   readonly cluster: string;
   readonly natsUrl: string | null;
-  /** Decides the exit code. Unlike the verdict, it counts a stopped drained node and a replica that is being moved. */
+  /** Whether the verdict is `healthy`. */
   readonly healthy: boolean;
   readonly verdict: Verdict;
+  /** The lines below the tables. With a problem among them, the verdict is not `healthy`. */
+  readonly findings: readonly Finding[];
   /** The number of shards without a leader. */
   readonly leaderless: number;
   /** Lost majorities, and the remaining steps of a forced recovery. Absent if there are none. */
@@ -157,6 +174,7 @@ type Found = {
     readonly id: number;
     readonly leader: string | null;
     readonly replicas: readonly string[];
+    readonly margin: number;
   }[];
 };
 
@@ -174,27 +192,27 @@ type Seen = { readonly found: Found; readonly conditions: ReadonlyMap<NodeId, No
 async function look(context: Context): Promise<Seen> {
   const local = readState(context.stateDirectory);
   const client = await context.connect();
-  const { map, leaders } = await mapWithConfirmedLeaders(client, context.clock, context.timeoutMs);
   const pids = new Map(local?.nodes.map(({ id, pid }) => [id, pid]));
-  const [credentials, surveyed] = await Promise.all([
+  const [credentials, health] = await Promise.all([
     checkCredentials(context.login, context.clock),
-    survey(
-      client,
-      map.nodes.map(({ id }) => id),
-      context.timeoutMs,
-    ),
+    fetchConfirmedHealth(client, context.clock, context.timeoutMs),
   ]);
-  const nodes = surveyed.map((node) => nodeRow(node, pids.get(node.id) ?? null));
+  const { map, shards } = health;
+  const nodes = health.nodes.map((node) => nodeRow(node, pids.get(node.id) ?? null, health));
   const expiring = judgeCredentials([...nodes, { id: 'kvctl', credentials }]);
   const lastBackup = lastBackupOf(nodes);
-  const leaderless = leaders.filter((leader) => leader === null).length;
+  const leaderless = shards.filter(({ leader }) => leader === null).length;
   const silent = nodes.filter(isWithoutData).map(({ id }) => id);
-  const recovery = [...judgeMajorities(map, leaders, silent), ...judgeRecovery(map, context.clock.wallMs())];
+  const recovery = [...judgeMajorities(health, silent), ...judgeRecovery(map, context.clock.wallMs())];
+  const findings = findingsOf(health, nodes, [...judgeBackup(lastBackup), ...recovery, ...expiring]);
+  const problems = findings.filter(({ severity }) => severity === 'problem').map(({ message }) => message);
+  const verdict = verdictOf(health, problems);
   const found: Found = {
     cluster: map.cluster,
     natsUrl: local === undefined ? null : serverText(local),
-    healthy: leaderless === 0 && nodes.every(isWell) && recovery.every(({ severity }) => severity !== 'problem'),
-    verdict: verdictOf(map, surveyed),
+    healthy: verdict.state === 'healthy',
+    verdict,
+    findings,
     leaderless,
     ...(recovery.length > 0 && {
       recovery: recovery.map((finding) => ({ ...finding, message: findingText(finding) })),
@@ -202,10 +220,11 @@ async function look(context: Context): Promise<Seen> {
     ...(lastBackup === undefined ? {} : { lastBackup }),
     expiryWarnings: expiring.map((finding) => ({ ...finding, message: findingText(finding) })),
     nodes,
-    shards: map.shards.map(({ id, replicas }, at) => ({
+    shards: shards.map(({ shard: { id, replicas }, leader, margin }) => ({
       id,
-      leader: leaders[at] ?? null,
+      leader,
       replicas: replicas.map(({ nodeId }) => nodeId),
+      margin,
     })),
   };
   return { found, conditions: new Map(map.nodes.map(({ id, condition }) => [id, condition])) };
@@ -249,12 +268,10 @@ function drawShards(shards: Found['shards'], colors: Colors): string {
   return table([{ name: 'SHARD', right: true }, { name: 'LEADER' }, { name: 'REPLICAS' }], rows, colors);
 }
 
-const differingLines = (nodes: readonly NodeRow[], colors: Colors): string =>
+const differingLines = (nodes: readonly NodeRow[]): readonly string[] =>
   nodes
     .flatMap(({ differing }) => differing)
-    .map(({ shardId, ...sides }) => `shard ${shardId}: ${differenceText(sides)}`)
-    .map((line) => `${colors.red('problem:')} the replicas do not hold the same. ${line}\n`)
-    .join('');
+    .map(({ shardId, ...sides }) => `the replicas do not hold the same. shard ${shardId}: ${differenceText(sides)}`);
 
 const damageLines = (nodes: readonly NodeRow[]): readonly string[] =>
   nodes.flatMap(({ id, damaged }) =>
@@ -267,27 +284,44 @@ const damageLines = (nodes: readonly NodeRow[]): readonly string[] =>
 /**
  * A diverged mirror is a problem, because it needs the operator. Other failures may be transient, so they are warnings.
  */
-const mirrorLines = (nodes: readonly NodeRow[], colors: Colors): string =>
+const mirrorFindings = (nodes: readonly NodeRow[]): readonly Finding[] =>
   nodes
     .flatMap(({ mirrors = [] }) => mirrors)
     .filter(({ problem }) => problem !== undefined)
-    .map(({ bucket, problem, isDiverged }) => {
-      const text = `mirror ${bucket}: ${problem}`;
-      return isDiverged ? `${colors.red('problem:')} ${text}\n` : warningLines([text], colors);
-    })
-    .join('');
+    .map(({ bucket, problem, isDiverged }) => ({
+      severity: isDiverged ? 'problem' : 'warning',
+      message: `mirror ${bucket}: ${problem}`,
+    }));
 
-const recoveryLines = ({ recovery = [] }: Found, colors: Colors): string =>
-  recovery
-    .map(({ severity, message }) =>
-      severity === 'problem' ? `${colors.red('problem:')} ${message}\n` : warningLines([message], colors),
-    )
-    .join('');
+/** Everything that is listed below the tables, beginning with `first`. */
+function findingsOf(
+  health: ClusterHealth,
+  nodes: readonly NodeRow[],
+  first: readonly Parameters<typeof findingText>[0][],
+): readonly Finding[] {
+  const judged = [
+    ...first,
+    ...judgeReplicas(health),
+    ...judgeLeafPorts(nodes),
+    ...nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
+      ...judgeFreeSpace(id, disk ?? undefined, false),
+      ...judgeSpeed(id, diskSpeed ?? undefined),
+      ...judgeCopies(id, waitingCopies ?? undefined),
+      ...judgeClock(id, clockErrorMs),
+      ...judgeRollback(id, rebuilding, rollbacksFound),
+    ]),
+  ];
+  return [
+    ...judged.map((finding) => ({ severity: finding.severity, message: findingText(finding) })),
+    ...differingLines(nodes).map((message): Finding => ({ severity: 'problem', message })),
+    ...mirrorFindings(nodes),
+    ...damageLines(nodes).map((message): Finding => ({ severity: 'warning', message })),
+  ];
+}
 
-function backupLine(lastBackup: Found['lastBackup'], colors: Colors): string {
-  const [finding] = judgeBackup(lastBackup);
-  if (finding === undefined) return '';
-  return finding.severity === 'warning' ? warningLines([findingText(finding)], colors) : `${findingText(finding)}\n`;
+function findingLine({ severity, message }: Finding, colors: Colors): string {
+  if (severity === 'notice') return `${message}\n`;
+  return `${severity === 'problem' ? colors.red('problem:') : colors.yellow('warning:')} ${message}\n`;
 }
 
 function verdictLine({ state, sentence }: Verdict, colors: Colors): string {
@@ -298,15 +332,8 @@ function verdictLine({ state, sentence }: Verdict, colors: Colors): string {
 type Wanted = { readonly withShards: boolean; readonly withMemory: boolean };
 
 function drawn({ found, conditions }: Seen, { withShards, withMemory }: Wanted, colors: Colors): string {
-  const { cluster, leaderless, nodes, shards, lastBackup, expiryWarnings } = found;
+  const { cluster, leaderless, nodes, shards, findings } = found;
   const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
-  const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
-    ...judgeFreeSpace(id, disk ?? undefined, false),
-    ...judgeSpeed(id, diskSpeed ?? undefined),
-    ...judgeCopies(id, waitingCopies ?? undefined),
-    ...judgeClock(id, clockErrorMs),
-    ...judgeRollback(id, rebuilding, rollbacksFound),
-  ]);
   return [
     verdictLine(found.verdict, colors),
     `cluster ${cluster}, ${led}\n`,
@@ -314,13 +341,20 @@ function drawn({ found, conditions }: Seen, { withShards, withMemory }: Wanted, 
     withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
     engineLine(nodes),
     withShards ? drawShards(shards, colors) : '',
-    backupLine(lastBackup, colors),
-    recoveryLines(found, colors),
-    differingLines(nodes, colors),
-    mirrorLines(nodes, colors),
-    warningLines([...judgeLeafPorts(nodes), ...findings, ...expiryWarnings].map(findingText), colors),
-    warningLines(damageLines(nodes), colors),
+    ...findings.map((finding) => findingLine(finding, colors)),
   ].join('');
+}
+
+const verdictExitCodes = {
+  healthy: exitCodes.ok,
+  degraded: exitCodes.error,
+  down: exitCodes.noLeaderOrQuorum,
+} as const;
+
+/** Without `--check`, lag, full disks and the like do not fail the command, because existing scripts rely on that. */
+function exitCodeOf({ healthy, leaderless, nodes, recovery = [] }: Found): number {
+  const passes = leaderless === 0 && nodes.every(isWell) && recovery.every(({ severity }) => severity !== 'problem');
+  return healthy || passes ? exitCodes.ok : exitCodes.error;
 }
 
 export const status: Command = {
@@ -329,6 +363,7 @@ export const status: Command = {
     'Show the health of nodes and shards (exit code 1 if a node is down, a shard has no leader, or a replica is rebuilding or has diverged)',
   builder: (parser) =>
     parser
+      .option('check', { type: 'boolean', describe: 'Exit with the verdict: 0 if healthy, 1 if degraded, 5 if down' })
       .option('shards', { type: 'boolean', describe: 'Also list every shard with its replicas' })
       .option('memory', { type: 'boolean', describe: 'Show what the memory of every node is made of' }),
   async run(context, args) {
@@ -338,6 +373,6 @@ export const status: Command = {
     const isJson = context.args.output === 'json';
     const wanted = { withShards: flag(args, 'shards'), withMemory: flag(args, 'memory') };
     await write(out, isJson ? json(found) : drawn(seen, wanted, colorsFor(out, env)));
-    return found.healthy ? exitCodes.ok : exitCodes.error;
+    return flag(args, 'check') ? verdictExitCodes[found.verdict.state] : exitCodeOf(found);
   },
 };

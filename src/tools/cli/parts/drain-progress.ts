@@ -1,6 +1,10 @@
 /** Shows the progress of a node drain. */
 
+import { isRingraftError } from '../../../base/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import { neededText } from '../../../protocol/health/index.js';
 import type { NodeView } from '../../../protocol/wire/index.js';
+import { fetchConfirmedHealth } from '../../health/index.js';
 import { startGauge } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 
@@ -34,4 +38,20 @@ export function problemPrinter({ io }: Context): (problems: readonly string[]) =
       told.add(problem);
     }
   };
+}
+
+/** Warns if a shard depends on a node that is being drained. The drain itself is safe: a voter leaves only for a caught-up one. */
+export async function warnIfNeeded(
+  { io, clock, timeoutMs }: Context,
+  client: RingraftClient,
+  id: string,
+): Promise<void> {
+  try {
+    const health = await fetchConfirmedHealth(client, clock, timeoutMs);
+    const needed = health.isUp(id) ? health.reasonToKeep(id) : undefined;
+    if (needed !== undefined) io.err.write(`warning: keep ${id} running until it is drained: ${neededText(needed)}\n`);
+  } catch (error) {
+    // The drain has begun, so a failed survey must not be reported as a failed command.
+    if (!isRingraftError(error)) throw error;
+  }
 }

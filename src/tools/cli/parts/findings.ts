@@ -1,6 +1,8 @@
 /** The messages for health findings about a cluster and its nodes. */
+
 import { assertNever, systemShardId } from '../../../base/index.js';
 import { counted, formatAge, formatBytes, listed, shortList } from '../../../base/text/index.js';
+import { notReadyText } from '../../../protocol/health/index.js';
 import { expiryWords, type LastBackup, openLeafPortWarning, slowDiskWords } from '../../../protocol/wire/index.js';
 import type { BackupFinding, ClusterFinding, LastContact, NodeFinding } from '../../health/index.js';
 import type { Colors } from '../../terminal/index.js';
@@ -103,6 +105,12 @@ export function findingText(finding: Finding): string {
       return `cannot read the expiry date in ${finding.source}: ${finding.reason} (used by ${shortList(finding.users)})`;
     case 'leafPortOpen':
       return `${shortList(finding.users)}: ${openLeafPortWarning(finding.url)}`;
+    case 'leafUnusable':
+      return `${shortList(finding.users)} cannot serve JetStream consumers: ${finding.problem}`;
+    case 'replicasExcluded': {
+      const more = finding.count === 1 ? '' : ` (${finding.count} of its replicas are affected)`;
+      return `${finding.node} is not ready: ${notReadyText(finding.reason)}${more}`;
+    }
     case 'lastBackup':
       return backupText(finding.backup);
     case 'olderDisk':

@@ -1,7 +1,9 @@
 /** The steps of the tour. Each step verifies its claim and throws if the check fails. */
+
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import { initHash, ringHash } from '../../../protocol/ring/index.js';
+import { fetchHealth } from '../../health/index.js';
 import { inGroups, storeRecords } from '../../import-export/index.js';
 import { readState, startNode, systemProcesses } from '../../local-cluster/index.js';
 import type { Io } from '../../terminal/index.js';
@@ -185,11 +187,8 @@ export async function untilCaughtUp({ client, io }: Stage, node: string): Promis
   while (performance.now() < deadline) {
     stopIfAsked(io);
     try {
-      const { map } = await client.map();
-      const statuses = await Promise.all(map.nodes.map(({ id }) => client.nodeStatus(id, 1000)));
-      const mine = statuses.find(({ nodeId }) => nodeId === node);
-      const lag = statuses.flatMap(({ shards }) => shards).reduce((sum, shard) => sum + (shard.lagEntries ?? 0), 0);
-      if (mine !== undefined && lag === 0) return (performance.now() - started) / 1000;
+      const health = await fetchHealth(client, 1000);
+      if (health.reasonNotReady(node) === undefined) return (performance.now() - started) / 1000;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
     }

@@ -215,7 +215,7 @@ test('administration: a rebuild is sent to the node, unless the shard does not e
   cluster.stop('n2' as never);
   const refused = await rejection(clock, client.rebuildReplica(2, 'n3'));
   t.true(isRingraftError(refused, 'NO_QUORUM'));
-  t.regex((refused as Error).message, /without node n3 shard 2 has 1 voting replicas of 3/);
+  t.regex((refused as Error).message, /without node n3 shard 2 has 1 caught-up voting replicas of 3/);
   t.is(cluster.rebuilds.length, 1);
 });
 

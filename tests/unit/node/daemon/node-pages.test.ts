@@ -1,10 +1,16 @@
 import test from '#ava';
 import { type NodeView, nodePages } from '../../../../src/node/daemon/index.js';
 
-const shard = (shardId: number, more: object = {}) => ({ shardId, role: 'follower', leaderNode: 'n1', ...more });
+const shard = (shardId: number, more: object = {}) => ({
+  shardId,
+  role: 'follower',
+  leaderNode: 'n1',
+  damage: null,
+  ...more,
+});
 const view = (shards: readonly object[], counters = {}): NodeView => ({
   isStopping: () => false,
-  status: () => ({ shards, counters }) as never,
+  status: () => ({ shards, counters, wal: { isFull: false } }) as never,
 });
 
 test('a node is ready once it takes part in all of its shards', (t) => {
@@ -15,9 +21,15 @@ test('a node is ready once it takes part in all of its shards', (t) => {
   t.deepEqual(ready(view([shard(1), shard(2)])), [200, 'ok']);
   t.deepEqual(ready(view([shard(1, { leaderNode: null }), shard(2, { role: 'damaged', leaderNode: null })])), [
     503,
-    'shard 1 has no leader that is known here\nthe replica of shard 2 waits to be replaced',
+    'it knows of no leader of shard 1\nits replica of shard 2 is damaged',
   ]);
-  t.deepEqual(ready(view([shard(1)], { leaderlessIncomplete: 3 })), [503, '3 leaderless copies are being filled']);
+  t.deepEqual(ready(view([shard(1)], { leaderlessIncomplete: 3 })), [
+    503,
+    '3 of its leaderless copies are being filled',
+  ]);
+  t.deepEqual(ready(view([shard(1, { overdueEntries: 40 })])), [503, 'it lacks 40 entries of shard 1']);
+  t.deepEqual(ready(view([shard(1, { role: 'learner' })])), [503, 'its replica of shard 1 does not vote yet']);
+  t.deepEqual(ready(view([shard(1, { role: 'learner', isInTransit: true })])), [200, 'ok']);
   t.deepEqual(ready({ isStopping: () => false }), [503, 'the node is starting']);
   t.deepEqual(ready({ ...view([shard(1)]), isStopping: () => true }), [503, 'the node is stopping']);
 });

@@ -2,7 +2,7 @@
 import test from '#ava';
 import { nodeId, replicaId, type ShardId, shardId } from '../../../../src/base/index.js';
 import { AdminServer } from '../../../../src/node/multiraft/administration/admin-server.js';
-import { nodeStatus, type StatusParts } from '../../../../src/node/multiraft/administration/status.js';
+import { nodeStatus, type StatusParts, withoutVoters } from '../../../../src/node/multiraft/administration/status.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import type { AdminAnswer, AdminRequest, NodeStatus } from '../../../../src/protocol/wire/index.js';
 import type { RaftStatus } from '../../../../src/raft/index.js';
@@ -35,12 +35,14 @@ function leading(id: ShardId, isQuiescent: boolean): Group {
     progress: [progress(one, 10), progress(two, 9), progress(three, 3), progress(fresh, 1)],
   };
   const nodes = new Map([one, two, three, fresh].map((replica, at) => [replica, nodeId(`n${(at % 3) + 1}`)]));
-  return { shardId: id, replicaId: one, leaderNode: nodeId('n1'), nodes, raft: { status, isQuiescent } } as never;
+  const raft = { status, isQuiescent, isLeader: true, configuration: status.configuration, lagOf: () => 0 };
+  return { shardId: id, replicaId: one, leaderNode: nodeId('n1'), nodes, raft } as never;
 }
 
 const parts = (count: number): StatusParts =>
   ({
     options: { nodeId: nodeId('n1'), version: '0', incarnation: 1, cluster: 'test' },
+    maps: { shard: () => ({ replicas: [{ nodeId: 'n1' }], leaving: [] }) },
     groups: Array.from({ length: count }, (_, at) => leading(shardId(at + 1), at % 2 === 0)),
     damaged: [{ shardId: shardId(count + 1), replicaId: one, at: count, reason: 'torn' }],
     wal: { statistics: {}, isFull: false },
@@ -88,7 +90,7 @@ test('the status of one shard is in detail: vote, configuration with its nodes, 
 });
 
 test('a node with a replica of each of 4096 shards still fits its status into a message', (t) => {
-  const bytes = Buffer.byteLength(JSON.stringify({ status: nodeStatus(parts(4096)) }));
+  const bytes = Buffer.byteLength(JSON.stringify({ status: withoutVoters(nodeStatus(parts(4096))) }));
   t.true(bytes < 1024 * 1024, `${bytes} bytes`);
 });
 
@@ -111,5 +113,8 @@ test('a status that fits no message is TOO_LARGE to a client that knows no parts
     return answers.pop();
   };
   t.like(await ask({ op: 'status' }), { error: { code: 'TOO_LARGE' } });
-  t.like(await ask({ op: 'status', shardId: 7 }), { status: { shards: [{ shardId: 7 }] } });
+  t.like(await ask({ op: 'status', shardId: 7 }), { status: { shards: [{ shardId: 7, voters: undefined }] } });
+  t.like(await ask({ op: 'status', shardId: 7, withVoters: true }), {
+    status: { shards: [{ voters: [{ node: 'n1' }, { node: 'n2' }, { node: 'n3' }] }] },
+  });
 });

@@ -28,6 +28,7 @@ class Fixture {
   perSecond = 0;
   kept: Step | undefined;
   failing: 'add' | 'remove' | 'boot' | 'cluster' | undefined;
+  shortfall: string | undefined;
   effects = 0;
   /** The autoscaler is killed right after this effect, and started again. */
   killedAfter = -1;
@@ -70,6 +71,7 @@ class Fixture {
         clock: this.clock,
         signal: new AbortController().signal,
         look: async () => this.look(),
+        shortfall: async () => this.shortfall,
         order: (request) => effect(this.order(request)),
         keptStep: async () => stepIn(this.kept, policy),
         keepStep: (step) => {
@@ -148,6 +150,16 @@ test('after a kill at any side effect, the next autoscaler reaches the same fina
     isKilled = fixture.effects >= killedAfter;
     if (!isKilled) t.is(killedAfter, 19);
   }
+});
+
+test('no node is drained while a shard is under-replicated', async (t) => {
+  const fixture = new Fixture();
+  fixture.shortfall = '1 shard has fewer than 3 caught-up replicas';
+  await fixture.run(30, 3500);
+  await fixture.run(200, 0);
+  t.deepEqual(fixture.done, ['add auto-1']);
+  fixture.shortfall = undefined;
+  await fixture.until(/auto-1 is drained/, 0);
 });
 
 test('short peaks, short lulls and a load near the target change nothing', async (t) => {

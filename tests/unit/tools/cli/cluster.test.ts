@@ -1,4 +1,5 @@
 /** Goal: `cluster status`, `history`, `settings` and `set` show what the manager reports, and send what was typed. */
+
 import test from '#ava';
 import { type NodeId, nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
 import type {
@@ -10,6 +11,7 @@ import type {
 } from '../../../../src/protocol/wire/index.js';
 import { FakeClient, hastyClock, kvctl, type RunOptions } from '../../../support/fake-client.js';
 import { aClusterMap, aMapShard, usualSettings } from '../../../support/maps.js';
+import { aNode, aShard } from '../../../support/statuses.js';
 import { aMove, aNodeView, aView, managing, threeNodes } from '../../../support/views.js';
 
 const ids = ['n1', 'n2', 'n3'].map(nodeId);
@@ -24,6 +26,12 @@ function clusterWith(view: ClusterView, leaders: readonly (string | null)[] = ['
     map: aClusterMap(ids, shards),
     leaders: leaders.map((id) => (id === null ? null : nodeId(id))),
   };
+  const leaderOf = new Map([0, 7, 8].map((id, at) => [shardId(id), ['n1', ...leaders][at]]));
+  client.statusOf = (id) =>
+    aNode(
+      id,
+      [...leaderOf].map(([shard, leader]) => aShard({ shardId: shard, role: leader === id ? 'leader' : 'follower' })),
+    );
   client.onManage = managing([view]);
   return client;
 }

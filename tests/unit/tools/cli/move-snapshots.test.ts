@@ -6,8 +6,8 @@ import test from '#ava';
 import { nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
 import type { MoveView, SentSnapshot } from '../../../../src/protocol/wire/index.js';
 import { type FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
-import { aLeader, aNode, clusterTelling } from '../../../support/statuses.js';
-import { aMove, aView, managing, threeNodes } from '../../../support/views.js';
+import { aLeader, aNode, clusterTelling, onNode } from '../../../support/statuses.js';
+import { aMove, aNodeView, aView, managing, threeNodes } from '../../../support/views.js';
 
 const atStart = aMove({ progress: { matchIndex: 0, lastIndex: 200 } });
 
@@ -18,10 +18,14 @@ const sent = (fields: Partial<SentSnapshot> = {}): SentSnapshot => ({
   ...fields,
 });
 
-/** n1 sends nothing, n2 sends the snapshots, and n3 does not respond. */
+/** n1 sends nothing, n2 sends the snapshots, and n4 does not respond. */
 function sending(sendingSnapshots: readonly SentSnapshot[], moves: readonly MoveView[] = [atStart]): FakeClient {
-  const client = clusterTelling(aNode('n1', [aLeader()]), aNode('n2', [], { sendingSnapshots }), 'silent');
-  client.onManage = managing([aView(threeNodes(), { moves })]);
+  const client = clusterTelling(
+    aNode('n1', [aLeader()]),
+    aNode('n2', [onNode(2)], { sendingSnapshots }),
+    aNode('n3', [onNode(3)]),
+  );
+  client.onManage = managing([aView([...threeNodes(), aNodeView('n4')], { moves })]);
   return client;
 }
 
@@ -89,7 +93,7 @@ test('no node is queried unless a replica is copied, and a denied query only cos
   t.regex(await listed(denying(aMove({ phase: 'cleaning' }))), /clears the old one away/);
   t.is(queries, 0);
   t.regex(await listed(denying(atStart)), /catches up +0 % \(0 of 200\)/);
-  t.is(queries, 3);
+  t.is(queries, 4);
 });
 
 test('shard move --wait shows the bytes, in a line for every 10 %', async (t) => {

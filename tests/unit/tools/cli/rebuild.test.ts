@@ -3,7 +3,7 @@ import test from '#ava';
 import { nodeId, RingraftError, replicaId, shardId } from '../../../../src/base/index.js';
 import type { NodeStatus, ShardStatus } from '../../../../src/protocol/wire/index.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
-import { aClusterMap, aMapShard } from '../../../support/maps.js';
+import { aClusterMap, aMapShard, withoutSystem } from '../../../support/maps.js';
 
 const n2 = nodeId('n2');
 
@@ -107,7 +107,12 @@ test('shard rebuild --help has examples', async (t) => {
 function clusterOf(shards: readonly ShardStatus[]): FakeClient {
   const client = new FakeClient();
   client.clusterMap = {
-    map: aClusterMap([n2], [aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 2 ** 32 }, [n2])]),
+    map: withoutSystem(
+      aClusterMap(
+        [n2],
+        shards.map(({ shardId: id }, at) => aMapShard({ id, arcStart: at, arcEnd: at + 1 }, [n2])),
+      ),
+    ),
     leaders: [n2],
   };
   client.statusOf = () => status(shards);
@@ -131,7 +136,7 @@ test('status shows damaged and unfinished replicas, and is then unhealthy', asyn
 });
 
 test('status without damage has no such column and is healthy', async (t) => {
-  const client = clusterOf([shard()]);
+  const client = clusterOf([shard({ role: 'leader' })]);
   const drawn = await kvctl(statusArguments, { client });
   t.is(drawn.code, 0, drawn.err);
   t.notRegex(drawn.out.toString(), /REBUILDING/);

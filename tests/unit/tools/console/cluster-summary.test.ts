@@ -39,7 +39,7 @@ const news = (fields: Partial<Seen> = {}) => clusterNews(seen(fields), ({ type }
 test('a healthy cluster is reported as such; the leader is the node that claims to lead', (t) => {
   const { health, sentence, shards, manager } = news();
   t.is(health, 'healthy');
-  t.is(sentence, 'Healthy: 3 nodes are up, and the shard has a leader.');
+  t.is(sentence, 'Healthy: 3 nodes are up, and the shard has a leader. The cluster survives 1 node failure.');
   t.like(shards[0], { id: 7, start: 0, end: 1, leader: 'n1', replicas: ['n1', 'n2', 'n3'] });
   t.is(manager, 'n1');
 });
@@ -153,6 +153,6 @@ test('what a forced recovery has left to do is shown', (t) => {
   const recovery = { generation: 1, locksHeldUntilMs: 2000 } as never;
   const map = { ...aClusterMap(ids.slice(0, 2), [{ ...shard, isLost: true }]), replication: 3, recovery };
   const shown = (wallMs: number) => news({ map, nodes: [up('n1'), up('n2')], wallMs }).findings.map(({ text }) => text);
-  t.deepEqual(shown(1999), ['rangesLost', 'tooFewNodes', 'locksHeld']);
-  t.deepEqual(shown(2000), ['rangesLost', 'tooFewNodes']);
+  t.deepEqual(shown(1999), ['rangesLost', 'tooFewNodes', 'locksHeld', 'noLeader']);
+  t.deepEqual(shown(2000), ['rangesLost', 'tooFewNodes', 'noLeader']);
 });

@@ -1,16 +1,12 @@
 /** Goal: a cluster's health problems are reported as data: kind, location and severity. Method: pure functions. */
+
 import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
 import { readFacts } from '../../../../src/node/cluster/swim/message.js';
-import {
-  judgeCluster,
-  judgeMajorities,
-  judgeNodes,
-  judgeShard,
-  shardsWithoutLeader,
-} from '../../../../src/tools/health/index.js';
+import { ClusterHealth } from '../../../../src/protocol/health/index.js';
+import { judgeCluster, judgeMajorities, judgeNodes, judgeShard } from '../../../../src/tools/health/index.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
-import { aDetail, aFollower, aLeader, aNode, onNode } from '../../../support/statuses.js';
+import { aDetail, aFollower, aLeader, aNode, aShard, onNode } from '../../../support/statuses.js';
 import { aNodeView, aView } from '../../../support/views.js';
 
 /** The facts that a node reports about itself, in every version. */
@@ -23,10 +19,8 @@ const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
 test('a healthy cluster has no findings, and an unhealthy one names node and shard', (t) => {
   const nodes = ['n1', 'n2'].map((id) => aNodeView(id));
   t.deepEqual(judgeCluster(aView(nodes), []), []);
-  const shards = [7, 8].map((id, at) => aMapShard({ id: shardId(id), arcStart: at, arcEnd: at + 1 }, [n1]));
-  const map = aClusterMap([n1], shards);
   const gone = aNodeView('n3', { liveness: 'dead', condition: 'down', lastHeardAgoMs: 60_000 });
-  t.deepEqual(judgeCluster(aView([...nodes, gone], { problems: ['told'] }), shardsWithoutLeader(map, [n1, null])), [
+  t.deepEqual(judgeCluster(aView([...nodes, gone], { problems: ['told'] }), [shardId(8)]), [
     { type: 'nodeUnwell', severity: 'problem', node: n3, condition: 'down', liveness: 'dead', lastHeardAgoMs: 60_000 },
     { type: 'noLeader', severity: 'problem', shards: [shardId(8)] },
     { type: 'reported', severity: 'problem', text: 'told' },
@@ -100,7 +94,7 @@ test('a node that found its own clock wrong is named', (t) => {
   t.deepEqual(told(-5000), [{ type: 'clockWrong', severity: 'warning', node: n1, errorMs: -5000 }]);
 });
 
-test('a majority is lost where half of the replicas are silent and none leads', (t) => {
+test('a majority is lost where half of the voters are silent, even if a quiescent replica still claims to lead', (t) => {
   const n4 = nodeId('n4');
   const homes = [
     [n1, n2, n3],
@@ -109,8 +103,17 @@ test('a majority is lost where half of the replicas are silent and none leads', 
   ];
   const shards = homes.map((nodes, at) => aMapShard({ id: shardId(at + 1), arcStart: at, arcEnd: at + 1 }, nodes));
   const map = aClusterMap([n1, n2, n3, n4], shards);
-  t.deepEqual(judgeMajorities(map, [null, null, null], [n2]), []);
-  t.deepEqual(judgeMajorities(map, [null, null, n4], [n2, n3]), [
-    { type: 'majorityLost', severity: 'problem', shards: [shardId(0), shardId(1)], silent: [n2, n3] },
+  const without = (silent: readonly (typeof n1)[]) => {
+    const nodes = map.nodes.map(({ id }) => {
+      if (silent.includes(id)) return { id, state: 'down', status: undefined } as const;
+      const held = [map.system, ...shards].filter(({ replicas }) => replicas.some((each) => each.nodeId === id));
+      const replicas = held.map((shard) => aShard({ shardId: shard.id, role: id === n4 ? 'leader' : 'follower' }));
+      return { id, state: 'up', status: aNode(id, replicas) } as const;
+    });
+    return judgeMajorities(new ClusterHealth(map, nodes), silent);
+  };
+  t.deepEqual(without([n2]), []);
+  t.deepEqual(without([n2, n3]), [
+    { type: 'majorityLost', severity: 'problem', shards: [0, 1, 3].map(shardId), silent: [n2, n3] },
   ]);
 });

@@ -2,23 +2,27 @@
  * Goal: a node is stopped only when no shard needs it, and counts as back only when all its replicas follow. Method:
  * pure functions.
  */
+
 import test from '#ava';
 import { nodeId, shardId, systemShardId } from '../../../../src/base/index.js';
-import type { ShardStatus } from '../../../../src/protocol/wire/index.js';
-import { neededText, notBackText } from '../../../../src/tools/cli/parts/restart-steps.js';
-import { missingOf as missing, reasonToKeep as needed, type Situation } from '../../../../src/tools/health/index.js';
-import { aBucket, aClusterMap, aMapShard } from '../../../support/maps.js';
+import { ClusterHealth, neededText, type SurveyedNode } from '../../../../src/protocol/health/index.js';
+import type { ClusterMap, ClusterView, ShardStatus } from '../../../../src/protocol/wire/index.js';
+import { notBackText } from '../../../../src/tools/cli/parts/restart-steps.js';
+import { reasonNotBack } from '../../../../src/tools/health/index.js';
+import { aBucket, aClusterMap, aMapShard, withoutSystem } from '../../../support/maps.js';
 import { aNode, aShard } from '../../../support/statuses.js';
-import { aMove, aNodeView, aView } from '../../../support/views.js';
+import { aNodeView, aView } from '../../../support/views.js';
+
+type Situation = { readonly map: ClusterMap; readonly view: ClusterView; readonly nodes: readonly SurveyedNode[] };
 
 /** What the node still lacks, as the text that users see. */
 function missingOf(id: string, found: Situation): string | undefined {
-  const reason = missing(id, found);
+  const reason = reasonNotBack(id, new ClusterHealth(found.map, found.nodes), found.view);
   return reason && notBackText(reason);
 }
 
 function reasonToKeep(id: string, found: Situation): string | undefined {
-  const reason = needed(id, found);
+  const reason = new ClusterHealth(found.map, found.nodes).reasonToKeep(id);
   return reason && neededText(reason);
 }
 
@@ -38,7 +42,13 @@ function situation(
     return { id: node, state: 'up' as const, status: aNode(node, shards) };
   });
   const shards = id === systemShardId ? [] : [aMapShard({ id, arcStart: 0, arcEnd: 2 ** 32 }, ids)];
-  return { map: aClusterMap(ids, shards), view: aView(ids.map((each) => aNodeView(each))), nodes, ...fields };
+  const map = aClusterMap(ids, shards);
+  return {
+    map: id === systemShardId ? map : withoutSystem(map),
+    view: aView(ids.map((each) => aNodeView(each))),
+    nodes,
+    ...fields,
+  };
 }
 
 test('in a healthy shard any one node may stop, and all count as back', (t) => {
@@ -51,8 +61,8 @@ test('in a healthy shard any one node may stop, and all count as back', (t) => {
 
 test('if one of three is down, behind, without a leader or damaged, only that one may stop', (t) => {
   for (const [third, said] of [
-    [undefined, /n3: it tells nothing of shard 7/],
-    ['nothing', /n3: it tells nothing of shard 7/],
+    [undefined, /n3: it does not answer/],
+    ['nothing', /n3: it has no replica of shard 7/],
     [{ appliedIndex: 3999 }, /n3: it lacks 1,001 entries of shard 7/],
     [{ leaderNode: null }, /n3: it knows of no leader of shard 7/],
     [{ role: 'candidate' }, /n3: it knows of no leader of shard 7/],
@@ -81,11 +91,14 @@ test('a shard without a leader needs every replica', (t) => {
   t.regex(missingOf('n2', lost) ?? '', /shard 7 has no leader/);
 });
 
-test('the system shard counts like any other, if nodes report it', (t) => {
+test('the system shard counts like any other', (t) => {
   const behind = situation([{}, {}, { appliedIndex: 0 }], {}, systemShardId);
   t.regex(reasonToKeep('n2', behind) ?? '', /without it the system shard would have no majority/);
   t.regex(missingOf('n3', behind) ?? '', /lacks 5,000 entries of the system shard/);
-  t.is(missingOf('n3', situation(['nothing', 'nothing', 'nothing'], {}, systemShardId)), undefined);
+  t.is(
+    missingOf('n3', situation(['nothing', 'nothing', 'nothing'], {}, systemShardId)),
+    'it has no replica of the system shard',
+  );
 });
 
 const leaderlessBucket = (writeQuorum: number, isRemoved = false) =>
@@ -149,8 +162,11 @@ test('a node is not back before the manager hears it and the map has it', (t) =>
 });
 
 test('a replica that is still being moved in does not block the other nodes', (t) => {
-  const views = ['n1', 'n2', 'n3'].map((id) => aNodeView(id));
-  const moving = { view: aView(views, { moves: [aMove({ to: [nodeId('n3')] })] }) };
-  t.is(missingOf('n3', situation([{}, {}, { role: 'learner' }], moving)), undefined);
-  t.truthy(missingOf('n2', situation([{}, { role: 'learner' }, {}], moving)));
+  const { map } = situation([{}, {}, {}, {}]);
+  const moved = aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 2 ** 32 }, ['n1', 'n2', 'n3'].map(nodeId), {
+    leaving: [nodeId('n4')],
+  });
+  const moving = situation([{}, {}, { role: 'learner' }, {}], { map: { ...map, shards: [moved] } });
+  t.is(missingOf('n3', moving), undefined);
+  t.is(reasonToKeep('n2', moving), undefined);
 });

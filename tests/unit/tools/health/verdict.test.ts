@@ -2,8 +2,10 @@
  * Goal: the verdict says which keys work, what one more failure would do, and announces only moves that can happen.
  * Method: cluster maps and the reports that their running nodes would give.
  */
+
 import test from '#ava';
 import { bucketId, nodeId, orderedPrefix, shardId } from '../../../../src/base/index.js';
+import { ClusterHealth } from '../../../../src/protocol/health/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapShard, NodeStatus, ShardStatus } from '../../../../src/protocol/wire/index.js';
 import { type SurveyedNode, verdictOf } from '../../../../src/tools/health/index.js';
@@ -50,7 +52,7 @@ function judge(map: ClusterMap, down = '', quirks: Quirks = {}) {
     });
     return { id, state: 'up', status: aNode(id, replicas, quirks.node?.(id)) };
   });
-  return verdictOf(map, nodes);
+  return verdictOf(new ClusterHealth(map, nodes));
 }
 
 const three = mapOf('123', ['123', '231', '312', '123']);
@@ -66,7 +68,8 @@ const leaderless = (name: string, isStrict: boolean, writeQuorum = 2) =>
 test('a cluster is healthy during a move or a split, and without its drained nodes', (t) => {
   t.deepEqual(judge(three), {
     state: 'healthy',
-    sentence: 'Healthy: 3 nodes are up, and all 4 shards have a leader.',
+    sentence: 'Healthy: 3 nodes are up, and all 4 shards have a leader. The cluster survives 1 node failure.',
+    margin: 1,
     unavailableShards: [],
     unavailableBuckets: [],
   });
@@ -119,6 +122,7 @@ test('a cluster that is down names the shards, their share of the ring and the b
       'Down: n4 and n5 are down. 2 of 4 shards (2, 3) have no majority, so the keys on 50.0 % of the ring and all keys ' +
       'of ordered bucket jobs are unavailable. Leaderless bucket carts still works, but reads may miss writes. ' +
       'Shards without a majority cannot move off n4 and n5.',
+    margin: -1,
     unavailableShards: [2, 3],
     unavailableBuckets: ['default', 'jobs'],
   });

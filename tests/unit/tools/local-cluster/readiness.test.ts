@@ -30,7 +30,7 @@ async function readyAfterMs(levelAt: (nowMs: number) => Partial<LevelView> | und
   const startedMs = clock.nowMs();
   const client = {
     nodeStatus: async () => ({ nodeId: 'n1', counters: {}, shards: [] }),
-    map: async () => ({ map: { epoch: 1, shards: [], nodes: [{ id: 'n1' }] }, leaders: [] }),
+    map: async () => ({ map: { epoch: 1, system: { replicas: [] }, shards: [], nodes: [{ id: 'n1' }] }, leaders: [] }),
     async manage() {
       const level = levelAt(clock.nowMs() - startedMs);
       return {

@@ -1,13 +1,15 @@
 /** kvctl cluster status: shows the manager's view of the cluster: nodes, replica moves, problems and settings. */
+
 import type { ShardId } from '../../../../base/index.js';
 import { counted, formatAge, formatCount } from '../../../../base/text/index.js';
 import { fetchView } from '../../../../client/admin/index.js';
+import type { ClusterHealth } from '../../../../protocol/health/index.js';
 import type { ClusterView, NodeView } from '../../../../protocol/wire/index.js';
 import {
+  fetchConfirmedHealth,
   isNodeHealthy,
-  judgeCluster,
+  judgeManagedCluster,
   judgeRecovery,
-  mapWithConfirmedLeaders,
   type RecoveryFinding,
   shardsWithoutLeader,
 } from '../../../health/index.js';
@@ -35,13 +37,13 @@ type Found = {
 
 function summarizeFindings(
   view: ClusterView,
-  leaderless: readonly ShardId[],
+  health: ClusterHealth,
   ofRecovery: readonly RecoveryFinding[],
 ): Pick<Found, 'leaderless' | 'problems' | 'warnings'> {
-  const findings = [...judgeCluster(view, leaderless), ...ofRecovery];
+  const findings = [...judgeManagedCluster(view, health), ...ofRecovery];
   const said = (isProblem: boolean): readonly string[] =>
     findings.filter(({ severity }) => (severity === 'problem') === isProblem).map(findingText);
-  return { problems: said(true), warnings: said(false), leaderless };
+  return { problems: said(true), warnings: said(false), leaderless: shardsWithoutLeader(health) };
 }
 
 function countsOf<Name extends string>(names: readonly Name[]): Partial<Record<Name, number>> {
@@ -117,12 +119,9 @@ async function watched(context: Context): Promise<Watched<Found>> {
   return {
     async look(timeoutMs) {
       const view = await fetchView(client, timeoutMs);
-      const { map, leaders } = await mapWithConfirmedLeaders(client, context.clock, timeoutMs);
-      const said = summarizeFindings(
-        view,
-        shardsWithoutLeader(map, leaders),
-        judgeRecovery(map, context.clock.wallMs()),
-      );
+      const health = await fetchConfirmedHealth(client, context.clock, timeoutMs);
+      const { map } = health;
+      const said = summarizeFindings(view, health, judgeRecovery(map, context.clock.wallMs()));
       return {
         cluster: map.cluster,
         view: await withSnapshots(client, view),

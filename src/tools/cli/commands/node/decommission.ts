@@ -8,7 +8,7 @@ import { exitCodes } from '../../../terminal/index.js';
 import { type Command, flag } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { CopyMeter } from '../../parts/copy-meter.js';
-import { leavingGauge, problemPrinter, toGo } from '../../parts/drain-progress.js';
+import { leavingGauge, problemPrinter, toGo, warnIfNeeded } from '../../parts/drain-progress.js';
 import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
@@ -80,6 +80,7 @@ export const decommission: Command = {
     const client = await context.connect();
     const request: Decommission = { op: 'decommission', node, ...(flag(args, 'force') ? { force: true } : {}) };
     let epoch = await tryDecommission(client, request, timeoutMs);
+    if (epoch === undefined) await warnIfNeeded(context, client, node);
     if (epoch === undefined && wait === undefined) {
       const next = `\`kvctl node decommission ${node} --wait\` stays and removes it then`;
       throw new RingraftError('BUSY', `${node} still holds replicas and is being drained: ${next}`);

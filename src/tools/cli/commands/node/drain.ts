@@ -6,7 +6,7 @@ import { exitCodes } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { CopyMeter } from '../../parts/copy-meter.js';
-import { leavingGauge, problemPrinter } from '../../parts/drain-progress.js';
+import { leavingGauge, problemPrinter, warnIfNeeded } from '../../parts/drain-progress.js';
 import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
@@ -52,6 +52,7 @@ export const drain: Command = {
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const epoch = await order(client, { op: 'drain', node }, timeoutMs);
+    await warnIfNeeded(context, client, node);
     if (wait === undefined) {
       await report(context, { node, epoch }, `${node} is being drained (epoch ${epoch}); --wait stays until it is`);
       return exitCodes.ok;

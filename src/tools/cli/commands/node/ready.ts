@@ -4,9 +4,9 @@
  */
 
 import { parseNodeId } from '../../../../base/text/index.js';
-import { waitUntil } from '../../../../client/admin/index.js';
-import { missingOf } from '../../../health/index.js';
-import { situationOf } from '../../../local-cluster/index.js';
+import { fetchView, viewIfManaged, waitUntil } from '../../../../client/admin/index.js';
+import { marginText, shortfallText } from '../../../../protocol/health/index.js';
+import { fetchConfirmedHealth, reasonNotBack } from '../../../health/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Command, texts } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -17,14 +17,32 @@ import { waitAsked, waitOptions } from '../../parts/waiting.js';
 /** `reason` is null if the node is ready. */
 type Readiness = { readonly node: string; readonly reason: string | null };
 
-/** Checks the named nodes, or every node of the map if none is named. */
-async function look(context: Context, asked: readonly string[]): Promise<readonly Readiness[]> {
-  const situation = await situationOf(await context.connect(), context.timeoutMs);
-  const members = situation.map.nodes.map(({ id }): string => id);
-  return (asked.length > 0 ? asked : members).map((node) => {
-    const lack = members.includes(node) ? missingOf(node, situation) : ({ type: 'notInMap' } as const);
-    return { node, reason: lack === undefined ? null : notBackText(lack) };
+type Found = {
+  readonly ready: boolean;
+  readonly nodes: readonly Readiness[];
+  /** Only if no node is named. `reason` says which shards are under-replicated, and is null if none is. */
+  readonly cluster?: { readonly margin: number; readonly reason: string | null };
+};
+
+/** A probe must not time out because the manager is unavailable. */
+const maxManagerWaitMs = 2000;
+
+/** Checks the named nodes alone, or the whole cluster if none is named. */
+async function look(context: Context, asked: readonly string[]): Promise<Found> {
+  const { clock, timeoutMs } = context;
+  const client = await context.connect();
+  const isWhole = asked.length === 0;
+  const view = await (isWhole
+    ? fetchView(client, timeoutMs)
+    : viewIfManaged(client, Math.min(timeoutMs, maxManagerWaitMs)));
+  const health = await fetchConfirmedHealth(client, clock, timeoutMs);
+  const nodes = (isWhole ? health.expectedNodes : asked).map((node): Readiness => {
+    const reason = reasonNotBack(node, health, view);
+    return { node, reason: reason === undefined ? null : notBackText(reason) };
   });
+  if (!isWhole) return { ready: nodes.every(isReady), nodes };
+  const cluster = { margin: health.margin, reason: shortfallText(health) ?? null };
+  return { ready: health.isReady && nodes.every(isReady), nodes, cluster };
 }
 
 const lineOf = ({ node, reason }: Readiness): string =>
@@ -32,9 +50,16 @@ const lineOf = ({ node, reason }: Readiness): string =>
 
 const isReady = ({ reason }: Readiness): boolean => reason === null;
 
-async function report({ io, args }: Context, nodes: readonly Readiness[]): Promise<void> {
-  const data = { ready: nodes.every(isReady), nodes };
-  await write(io.out, args.output === 'json' ? json(data) : nodes.map((node) => `${lineOf(node)}\n`).join(''));
+/** What the lines of the nodes do not show. */
+function clusterLines({ nodes, cluster }: Found): readonly string[] {
+  if (cluster === undefined || !nodes.every(isReady)) return [];
+  if (cluster.reason !== null) return [`the cluster is not ready: ${cluster.reason}`];
+  return cluster.margin === 0 ? [marginText(0)] : [];
+}
+
+async function report({ io, args }: Context, found: Found): Promise<void> {
+  const lines = [...found.nodes.map(lineOf), ...clusterLines(found)];
+  await write(io.out, args.output === 'json' ? json(found) : lines.map((line) => `${line}\n`).join(''));
 }
 
 /** Waits until the nodes are ready, even if the cluster is not up yet. Returns undefined after Ctrl-C. */
@@ -42,9 +67,9 @@ async function untilReady(
   context: Context,
   asked: readonly string[],
   timeoutMs: number | undefined,
-): Promise<readonly Readiness[] | undefined> {
+): Promise<Found | undefined> {
   const gauge = startGauge(context.io, 'waiting', '');
-  let nodes: readonly Readiness[] = [];
+  let found: Found | undefined;
   let obstacle = 'nobody has answered yet';
   const meet = (met: string): void => {
     obstacle = met;
@@ -55,14 +80,14 @@ async function untilReady(
     happened: 'no',
     unmet: () => obstacle,
     look: async () => {
-      nodes = await look(context, asked);
-      const missing = nodes.find((node) => !isReady(node));
-      if (missing !== undefined) meet(lineOf(missing));
-      return missing === undefined;
+      found = await look(context, asked);
+      const missing = found.nodes.find((node) => !isReady(node));
+      if (!found.ready) meet(missing === undefined ? clusterLines(found).join('; ') : lineOf(missing));
+      return found.ready;
     },
     onSilence: meet,
   }).finally(gauge.stop);
-  return isDone ? nodes : undefined;
+  return isDone ? found : undefined;
 }
 
 export const ready: Command = {
@@ -73,7 +98,11 @@ export const ready: Command = {
       parser
         // Without this, yargs keeps only the last positional argument.
         .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
-        .positional('nodes', { type: 'string', array: true, describe: 'Nodes to check [default: all]' }),
+        .positional('nodes', {
+          type: 'string',
+          array: true,
+          describe: 'Nodes to check [default: all, and that every shard has all its replicas]',
+        }),
       'Wait until the nodes are ready',
     )
       .example('$0 node ready', 'check all nodes before stopping one')
@@ -82,9 +111,9 @@ export const ready: Command = {
     const ids = texts(args, 'nodes').flatMap((list) => list.split(','));
     const asked = ids.map((id) => parseNodeId(id, 'the node'));
     const wait = waitAsked(args);
-    const nodes = wait === undefined ? await look(context, asked) : await untilReady(context, asked, wait.timeoutMs);
-    if (nodes === undefined) return exitCodes.interrupted;
-    await report(context, nodes);
-    return nodes.every(isReady) ? exitCodes.ok : exitCodes.error;
+    const found = wait === undefined ? await look(context, asked) : await untilReady(context, asked, wait.timeoutMs);
+    if (found === undefined) return exitCodes.interrupted;
+    await report(context, found);
+    return found.ready ? exitCodes.ok : exitCodes.error;
   },
 };

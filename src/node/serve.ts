@@ -254,9 +254,19 @@ function enterCluster(
   const { flags, config, nodeId, directoryLevel, bus, clock, logger, stopping } = context;
   const { hasData } = logFacts(wal);
   const parts = { bus, clock, logger, notebook, directoryLevel, hasData, stopping, name: context.name };
+  const onWithdrawn = (reason: string | undefined): void => {
+    context.view.withdrawal = reason;
+  };
   const asked = beginningOf(
-    { ...parts, random: systemRandom },
-    { cluster: config.cluster, nodeId, origin, highestLevel: flags.maxLevel },
+    { ...parts, random: systemRandom, onWithdrawn },
+    {
+      cluster: config.cluster,
+      nodeId,
+      origin,
+      highestLevel: flags.maxLevel,
+      hostname: hostname(),
+      replaces: flags.replaces,
+    },
   );
   return asked.catch((error: unknown) => {
     if (isRingraftError(error, 'CLOSED')) return undefined;
@@ -303,6 +313,8 @@ function startNode(
       highestLevel: flags.maxLevel,
       subjectPrefix: config.subjectPrefix,
       engine: engine.name,
+      hostname: hostname(),
+      replaces: flags.replaces,
       origin,
       raft: { ...config.raft, ...beginning.map.raft },
       limits: limitsOf(context, beginning.map.shards.length),

@@ -133,6 +133,8 @@ export class SimNode {
   expectsOlderDisks = false;
   /** The highest feature level of the installed version, which the next incarnation runs. */
   highestLevel = newestFeatureLevel;
+  /** `kvd --replace-cluster`, for the next incarnation. */
+  replaces: readonly string[] = [];
   /** Whether the node may exit with this error, at its start or later. It then stays down. */
   mayExitWith: (error: unknown) => boolean = () => false;
 
@@ -371,7 +373,13 @@ export class SimNode {
   ): Promise<ClusterNode | undefined> {
     const { managed } = this.parts;
     if (managed === undefined) return undefined;
-    const all = { ...options, origin: managed.originOf(this.id), gossip: managed.gossip };
+    const all = {
+      ...options,
+      origin: managed.originOf(this.id),
+      gossip: managed.gossip,
+      hostname: this.name,
+      replaces: this.replaces,
+    };
     const name = new NameClaim({ ...parts, ...options, location: { host: this.name, pid: program.pid } });
     const beginning = await beginningOf({ ...parts, name }, all);
     // A save may be durable although the incarnation that started it never saw it complete.

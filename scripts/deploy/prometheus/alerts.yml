@@ -83,6 +83,24 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.node }} repeatedly loses its connection to NATS'
+      - alert: RingraftStrayNodes
+        expr: max by (cluster) (ringraft_stray_nodes) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Nodes of another cluster named {{ $labels.cluster }} are running'
+      - alert: RingraftStrayServes
+        expr: max by (cluster) (ringraft_stray_nodes_serving) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Nodes of another cluster named {{ $labels.cluster }} answer its clients'
+      - alert: RingraftTwoClusters
+        expr: max by (cluster) (ringraft_stray_majority) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Another cluster named {{ $labels.cluster }} has a majority, and accepts writes'
       - alert: RingraftCertificateExpires
         expr: min by (cluster, kind, source, subject) (ringraft_certificate_expiry_timestamp_seconds) - time() <= 30 * 86400
         labels: { severity: warning }

@@ -138,11 +138,11 @@ export class Administration {
   private async send(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<BusMessage> {
     const payload = Buffer.from(JSON.stringify(request));
     const isOrder = request.op === 'rebuildReplica' || request.op === 'transferLeader';
+    const subject = this.inbox.route(adminSubject(this.cluster, nodeId));
     try {
-      return await this.inbox.requestInParts(adminSubject(this.cluster, nodeId), payload, timeoutMs, isOrder);
+      return await this.inbox.requestInParts(subject, payload, timeoutMs, isOrder);
     } catch (error) {
       if (!isNoResponders(error)) throw error;
-      const subject = adminSubject(this.cluster, nodeId);
       const message = `node ${nodeId} of cluster ${this.cluster} is not there: nobody listens on ${subject}`;
       throw new RingraftError('UNREACHABLE', message, { cause: error, fields: { subject, nodeId } });
     }

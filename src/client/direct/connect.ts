@@ -9,7 +9,10 @@ import { Inbox } from './inbox.js';
 import { MapSource } from './map-source.js';
 import { RollbackCheck } from './rollback-check.js';
 import { RoutingTable } from './routing-table.js';
+import { ServingCluster } from './serving-cluster.js';
 import type { ConnectOptions } from './types.js';
+
+const maxScopeAgeMs = 1000;
 
 /**
  * Connects to one cluster over a bus that has the `client` lane. Rejects with UNREACHABLE, naming the subject, if no
@@ -26,10 +29,27 @@ export async function connectClient(bus: Bus, options: ConnectOptions): Promise<
   await initHash();
   const inbox = new Inbox(bus, clock);
   let onAnswer: (answer: ClusterMapAnswer) => void = () => {};
-  const maps = new MapSource(options.cluster, inbox, clock, (answer) => onAnswer(answer));
+  const serving = new ServingCluster(inbox, options.door?.map);
+  const maps = new MapSource(
+    options.cluster,
+    inbox,
+    clock,
+    (answer) => onAnswer(answer),
+    (answer, leftMs) => serving.select(answer, leftMs),
+  );
+  inbox.route = (subject) => {
+    const routed = serving.route(subject);
+    // Scoped requests would never reach a successor of this cluster. Only a map request finds one.
+    if (routed !== subject && maps.ageMs() > maxScopeAgeMs) maps.fetch(defaultTimeoutMs, true).catch(() => {});
+    return routed;
+  };
   try {
     const answer = await maps.fetch(options.timeoutMs ?? defaultTimeoutMs);
-    const routes = new RoutingTable(answer, (token) => inbox.subjectOf(token));
+    const routes = new RoutingTable(
+      answer,
+      (token) => inbox.subjectOf(token),
+      (subject) => serving.route(subject),
+    );
     const rollback = new RollbackCheck(inbox, routes);
     routes.onOlderMap = () => void rollback.run();
     onAnswer = (newer) => routes.update(newer, clock.nowMs());

@@ -48,6 +48,8 @@ export class Inbox {
   private lastPartMs = Number.NEGATIVE_INFINITY;
   private onResults: (token: string, message: BusMessage) => void = () => {};
   private closed = false;
+  /** See `ServingCluster.route`. Requests for a node or for the manager pass their subject through it. */
+  route: (subject: string) => string = (subject) => subject;
 
   constructor(
     private readonly bus: Bus,

@@ -86,7 +86,7 @@ export class ManagerCall {
     this.open++;
     this.dueMs = clock.nowMs() + silenceMs;
     inbox
-      .request(managerSubject(cluster), payload, Math.min(leftMs, maxAttemptMs), !isQuestion(request))
+      .request(inbox.route(managerSubject(cluster)), payload, Math.min(leftMs, maxAttemptMs), !isQuestion(request))
       .then((message) => parseAnswer<ManagerAnswer>(message))
       .then(
         (answer) => note({ answer }),

@@ -37,6 +37,8 @@ export class MapSource {
     private readonly inbox: Inbox,
     private readonly clock: Clock,
     private readonly onAnswer: (answer: ClusterMapAnswer) => void,
+    /** See `ServingCluster.select`. */
+    private readonly select?: (answer: ClusterMapAnswer, leftMs: number) => Promise<ClusterMapAnswer>,
   ) {}
 
   /** Time since the last response. */
@@ -76,7 +78,7 @@ export class MapSource {
       const leftMs = deadlineMs - this.clock.nowMs();
       try {
         const copies = this.isAwaited && retries > 0 ? copyIntervalMs : undefined;
-        const answer = parseMapAnswer(
+        const first = parseMapAnswer(
           await this.inbox.request(
             subject,
             emptyBytes,
@@ -86,6 +88,7 @@ export class MapSource {
             leftMs,
           ),
         );
+        const answer = (await this.select?.(first, deadlineMs - this.clock.nowMs())) ?? first;
         this.fetchedAtMs = this.clock.nowMs();
         this.onAnswer(answer);
         return answer;
@@ -143,9 +146,9 @@ function errorOfBody({ code, message, happened }: Partial<ErrorBody>): RingraftE
 
 function parseMapAnswer(message: BusMessage): ClusterMapAnswer {
   const answer = parseAnswer<Partial<ClusterMapAnswer>>(message);
-  const { map, leaders } = answer;
+  const { map, leaders, hasStrays } = answer;
   if (map === undefined || !Array.isArray(map.shards) || !Array.isArray(map.buckets) || !Array.isArray(leaders)) {
     throw new RingraftError('BAD_REQUEST', 'the answer is not a cluster map');
   }
-  return { map, leaders };
+  return { map, leaders, ...(hasStrays === true && { hasStrays }) };
 }

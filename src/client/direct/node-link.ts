@@ -51,7 +51,7 @@ export class NodeLink<Queued = unknown> {
 
   constructor(
     readonly id: NodeId,
-    readonly subject: string,
+    public subject: string,
     /** Position in the client's list of links. */
     readonly number: number,
     private readonly replySubject: (token: string) => string,

@@ -28,7 +28,7 @@ export class RollbackCheck {
     this.isAsking = true;
     const doubted = this.routes.map;
     try {
-      const response = await this.inbox.request(managerSubject(doubted.cluster), request, timeoutMs);
+      const response = await this.inbox.request(this.inbox.route(managerSubject(doubted.cluster)), request, timeoutMs);
       const { map } = parseAnswer<{ readonly map?: ClusterMap }>(response);
       // A map that arrived in the meantime may be newer than the manager's response.
       if (map === undefined || this.routes.map !== doubted) return;

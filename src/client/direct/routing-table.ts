@@ -13,6 +13,7 @@ import { arcAt, regionsOf } from '../../protocol/ring/index.js';
 import {
   type ClusterMap,
   type ClusterMapAnswer,
+  clusterIdOf,
   compareHistories,
   encodeBranches,
   historyOf,
@@ -72,6 +73,7 @@ export class RoutingTable {
   constructor(
     answer: ClusterMapAnswer,
     private readonly replySubject: (token: string) => string,
+    private readonly routeSubject: (subject: string) => string = (subject) => subject,
   ) {
     this.clusterMap = answer.map;
     this.install(answer.map);
@@ -88,9 +90,12 @@ export class RoutingTable {
 
   update(answer: ClusterMapAnswer, nowMs: number): void {
     const { map } = answer;
+    for (const link of this.links) link.subject = this.subjectOf(link.id);
     // Nodes that a forced recovery removed may keep running behind a partition and serve their old map.
     if (isSuperseded(map, this.clusterMap)) return;
-    const relation = compareHistories(historyOf(map), historyOf(this.clusterMap));
+    const knownId = clusterIdOf(this.clusterMap);
+    const isOtherCluster = knownId !== undefined && knownId !== (clusterIdOf(map) ?? knownId);
+    const relation = isOtherCluster ? 'forked' : compareHistories(historyOf(map), historyOf(this.clusterMap));
     if (map.epoch < this.clusterMap.epoch && relation !== 'forked') {
       this.onOlderMap();
       return;
@@ -173,12 +178,15 @@ export class RoutingTable {
   link(id: NodeId): NodeLink {
     let link = this.linkOf.get(id);
     if (link === undefined) {
-      const subject = nodeSubject(this.clusterMap.cluster, id);
-      link = new NodeLink(id, subject, this.links.length, this.replySubject);
+      link = new NodeLink(id, this.subjectOf(id), this.links.length, this.replySubject);
       this.links.push(link);
       this.linkOf.set(id, link);
     }
     return link;
+  }
+
+  private subjectOf(id: NodeId): string {
+    return this.routeSubject(nodeSubject(this.clusterMap.cluster, id));
   }
 
   /** The link of a result token `<number>-<epoch>`. */

@@ -333,7 +333,7 @@ class PageAttempt {
     const sentMs = clock.nowMs();
     try {
       const payload = encodeScanRequest(this.request(requestMs));
-      const { payload: answer } = await inbox.request(scanSubject(cluster, link.id), payload, requestMs);
+      const { payload: answer } = await inbox.request(inbox.route(scanSubject(cluster, link.id)), payload, requestMs);
       this.isNodeGone = false;
       const page = decodeScanPage(answer);
       if (page.code === 0) return page;

@@ -33,7 +33,7 @@ async function ask(
   link: NodeLink,
   request: AdminRequest,
 ): Promise<ChangesAnswer | undefined> {
-  const subject = adminSubject(routes.map.cluster, link.id);
+  const subject = inbox.route(adminSubject(routes.map.cluster, link.id));
   try {
     const message = await inbox.request(subject, Buffer.from(JSON.stringify(request)), attemptMs);
     // Only an error is JSON.

@@ -16,11 +16,14 @@
  * 5. A node that has lost its state but not its log knows that the cluster exists. It reports that, and never
  *    bootstraps. If this holds for all founding nodes, no node can serve a map, so it continues with the founding map
  *    and its log, which contains the latest map.
+ * 6. A cluster that the operator has declared replaced counts for none of this. Its successor always has an id, and
+ *    counts, so the declaration may stay in a unit file.
  */
 import {
   type Clock,
   emptyBytes,
   type Logger,
+  levelFor,
   type NodeId,
   newestFeatureLevel,
   pause,
@@ -45,6 +48,8 @@ import { type DirectoryMarks, foreignDirectory, ownSubject, scopeOf } from './di
 import { FoundingId } from './founding-id.js';
 import { FoundingStates } from './founding-states.js';
 import { shardOverflow } from './map-size.js';
+import { idOrNone } from './strays/census.js';
+import { ClusterChoice } from './strays/cluster-choice.js';
 
 const askEveryMs = 100;
 const firstLogMs = 3000;
@@ -67,6 +72,8 @@ export type BootstrapParts = {
   /** Generates the cluster id. Without it, the node bootstraps as release 0.3 does. */
   readonly random?: Random;
   readonly highestLevel?: number | undefined;
+  /** The ids of the clusters that the new one replaces. */
+  readonly replaces?: readonly string[] | undefined;
   readonly stopping?: AbortSignal;
 };
 
@@ -94,16 +101,26 @@ const withId = (map: ClusterMap, foundingId: string | undefined): ClusterMap =>
 class ClusterDiscovery {
   private readonly id: FoundingId;
   private readonly states: FoundingStates;
+  private readonly choice: ClusterChoice;
   private readonly inbox: string;
   private readonly subscriptions;
+  /** A map of the cluster that this node knows to be its own. */
   private map: ClusterMap | undefined;
-  /** No node serves a map, or the one that responded has no established map yet. */
+  /** No node serves a map, or the one that responded has no established map of this node's cluster. */
   private isMapMissing = false;
 
   constructor(private readonly parts: BootstrapParts) {
     const { bus, founding, nodeId, random, highestLevel = newestFeatureLevel } = parts;
-    this.states = new FoundingStates(bus, founding, nodeId, (response) => this.isForeignResponse(response));
     const mayHaveId = supports(Math.min(highestLevel, founding.settings.level || highestLevel), 'scopedSubjects');
+    if (this.isReplacing && !mayHaveId) {
+      const problem = `--replace-cluster requires feature level ${levelFor('scopedSubjects')}`;
+      throw new RingraftError(
+        'CONFIG',
+        `${problem}: lift the limit on the level, or stop the old nodes and omit the flag`,
+      );
+    }
+    this.choice = new ClusterChoice(parts, founding.cluster);
+    this.states = new FoundingStates(bus, founding, nodeId, (response) => this.isForeignResponse(response));
     this.id = new FoundingId(founding, nodeId, this.states.responses, mayHaveId ? random : undefined);
     this.inbox = bus.newInbox();
     this.subscriptions = [
@@ -117,6 +134,7 @@ class ClusterDiscovery {
   }
 
   close(): void {
+    this.choice.close();
     this.states.close();
     for (const subscription of this.subscriptions) subscription.unsubscribe();
   }
@@ -129,6 +147,7 @@ class ClusterDiscovery {
       if (decided !== undefined) return decided;
       word.say('waiting for the other founding nodes to confirm that no cluster exists yet');
       this.states.ask();
+      if (!this.knowsCluster) this.choice.ask(founding.nodes.map(({ id }) => id));
       bus.publish('client', ownSubject(mapSubject(founding.cluster), this.scope), emptyBytes, { replyTo: this.inbox });
       await pause(clock, askEveryMs);
       if (stopping?.aborted === true)
@@ -138,18 +157,17 @@ class ClusterDiscovery {
 
   private decide(): BootstrapResult | undefined {
     const { founding, nodeId, logger, directory, hasData = false } = this.parts;
-    if (this.map !== undefined && !this.isForeign(this.map)) {
-      logger.warn(
-        { epoch: this.map.epoch },
-        `cluster ${founding.cluster} exists; ${nodeId} has no data and starts empty`,
-      );
-      return { map: this.map, mayFound: false };
+    const map = this.knowsCluster ? this.map : this.choice.chosen;
+    if (map !== undefined) {
+      logger.warn({ epoch: map.epoch }, `cluster ${founding.cluster} exists; ${nodeId} has no data and starts empty`);
+      return { map, mayFound: false };
     }
     if (hasData) {
       const isAsked = this.isMapMissing && this.states.isEach((state) => state !== 'new');
       return isAsked ? { map: withId(founding, scopeOf(directory)), mayFound: false } : undefined;
     }
-    const isNew = this.isMapMissing && this.states.isEach((state) => state !== 'established');
+    const isVacant = this.knowsCluster || this.choice.isVacant;
+    const isNew = isVacant && this.isMapMissing && this.states.isEach((state) => state !== 'established');
     const id = isNew ? this.id.decide() : null;
     if (id === null) return undefined;
     if (directory?.clusterId !== undefined && directory.clusterId !== id)
@@ -163,13 +181,22 @@ class ClusterDiscovery {
   }
 
   private isForeignResponse({ founding, clusterId }: FoundingAnswer): boolean {
+    // Release 0.3 names no id. If its cluster is not the replaced one, its map prevents the bootstrap.
+    if (clusterId === undefined ? this.isReplacing : this.parts.replaces?.includes(clusterId ?? '')) return true;
     return founding === 'established' && this.scope !== undefined && clusterId !== this.scope;
   }
 
-  /** An empty node that knows no id takes any map. */
-  private isForeign(map: ClusterMap): boolean {
-    const ownId = this.parts.directory?.clusterId ?? this.id.heard;
-    return (ownId !== undefined || this.parts.hasData === true) && isForeignMap(map, ownId);
+  private get isReplacing(): boolean {
+    return (this.parts.replaces?.length ?? 0) > 0;
+  }
+
+  private get ownId(): string | undefined {
+    return this.parts.directory?.clusterId ?? this.id.heard;
+  }
+
+  /** An empty node that knows no id has to choose a cluster. */
+  private get knowsCluster(): boolean {
+    return this.ownId !== undefined || this.parts.hasData === true;
   }
 
   /** Responds to the same inquiry from another founding node. */
@@ -189,8 +216,10 @@ class ClusterDiscovery {
     }
     try {
       const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
-      if (map !== undefined && map.epoch > 0) this.map = withWholeBuckets(map);
-      else this.isMapMissing = true;
+      if (map === undefined || !(map.epoch > 0) || this.parts.replaces?.includes(idOrNone(map)))
+        this.isMapMissing = true;
+      else if (!this.knowsCluster) this.choice.offer(withWholeBuckets(map));
+      else if (!isForeignMap(map, this.ownId)) this.map = withWholeBuckets(map);
     } catch {
       // The request is repeated soon.
     }

@@ -4,14 +4,12 @@
  */
 import {
   type Clock,
-  type Logger,
   type NodeId,
   newestFeatureLevel,
   type Random,
   randomBetween,
   type Timer,
 } from '../../base/index.js';
-import type { Bus } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
   type ManagerRequest,
@@ -41,6 +39,11 @@ import { decodeSavedMap, encodeSavedMap, MapFollower } from './map-follower.js';
 import type { NameClaim } from './name-claim.js';
 import type { NodeLiveness, NodeWatch } from './node-watch.js';
 import { RecoveryAgent } from './recovery-agent.js';
+import { idOrNone } from './strays/census.js';
+import { chooseClusterToJoin } from './strays/cluster-choice.js';
+import type { StrayOptions } from './strays/precedence.js';
+import { StrayWatch } from './strays/stray-watch.js';
+import { checkNotReplaced, type WithdrawalParts, waitWhileStray } from './strays/withdrawal.js';
 import { FailureDetector, type FailureDetectorOptions } from './swim/index.js';
 
 export type DiskUsage = { readonly freeBytes: number | null; readonly usedBytes: number | null };
@@ -60,10 +63,11 @@ export type Origin =
   /** `map` is the founding map from the node's configuration, and includes the node. */
   { readonly type: 'found'; readonly map: ClusterMap } | ({ readonly type: 'join' } & NodeAttributes);
 
-export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'mayFound'> & {
-  readonly origin: Origin;
-  readonly gossip?: Partial<FailureDetectorOptions>;
-};
+export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'mayFound'> &
+  StrayOptions & {
+    readonly origin: Origin;
+    readonly gossip?: Partial<FailureDetectorOptions>;
+  };
 
 const factsEveryMs = 2000;
 const unknownUsage: DiskUsage = { freeBytes: null, usedBytes: null };
@@ -74,29 +78,33 @@ const unknownUsage: DiskUsage = { freeBytes: null, usedBytes: null };
  * LOCKED if another process has the node's name, and with CLOSED if `stopping` is aborted.
  */
 export async function beginningOf(
-  parts: {
-    readonly bus: Bus;
-    readonly clock: Clock;
-    readonly logger: Logger;
+  parts: WithdrawalParts & {
     readonly random?: Random;
     readonly notebook: NodeMetadata;
     readonly name: Pick<NameClaim, 'acquire' | 'release'>;
     /** The node's log has data, even if its state is empty. */
     readonly hasData?: boolean;
     readonly directoryLevel: DirectoryLevel;
-    readonly stopping?: AbortSignal;
   },
-  options: Pick<ClusterNodeOptions, 'cluster' | 'nodeId' | 'origin' | 'highestLevel'>,
+  options: Pick<ClusterNodeOptions, 'cluster' | 'origin' | 'highestLevel'> & StrayOptions,
 ): Promise<BootstrapResult> {
   const { notebook, directoryLevel, name, ...ports } = parts;
-  const asking = { ...ports, directory: directoryLevel, highestLevel: options.highestLevel };
+  const asking = {
+    ...ports,
+    directory: directoryLevel,
+    highestLevel: options.highestLevel,
+    replaces: options.replaces,
+  };
   const { cluster, nodeId, origin } = options;
   const reached = await notebook.firstStart();
   const bytes = await notebook.savedMap();
-  const saved = bytes === undefined ? undefined : await ofLatestGeneration(parts, nodeId, decodeSavedMap(bytes));
+  const stored = bytes && decodeSavedMap(bytes);
+  checkNotReplaced(directoryLevel.clusterId ?? (stored && idOrNone(stored)), options);
+  const saved = stored && (await waitWhileStray(parts, options, () => ofLatestGeneration(parts, nodeId, stored)));
   if (saved !== undefined) await admitMap(saved, directoryLevel, options);
   const join = async (standing: NodeAttributes): Promise<BootstrapResult> => {
-    const map = await joinCluster({ ...asking, cluster, name, node: joinerOf(options, standing) });
+    const scope = directoryLevel.clusterId === undefined ? await chooseClusterToJoin(asking, cluster) : undefined;
+    const map = await joinCluster({ ...asking, cluster, scope, name, node: joinerOf(options, standing) });
     await name.acquire(map);
     await admitMap(map, directoryLevel, options, () => notebook.saveMap(encodeSavedMap(map)));
     return { map, mayFound: false };
@@ -155,6 +163,7 @@ export class ClusterNode {
   private readonly follower: MapFollower;
   private readonly manager: ManagerServer;
   private readonly loadReporter: LoadReporter;
+  private readonly strays: StrayWatch;
   private factsTimer: Timer | undefined;
   private usage: DiskUsage = unknownUsage;
   /** According to the maps received in this incarnation. */
@@ -173,6 +182,10 @@ export class ClusterNode {
     const { clock, logger, directoryLevel, onFatal } = parts;
     const { cluster, nodeId, highestLevel = newestFeatureLevel } = options;
     this.follower = new MapFollower({ bus, clock, logger, host, cluster, onFatal });
+    this.strays = new StrayWatch(
+      { ...parts, map: () => host.maps.current, isManager: () => host.system.leaderTerm > 0 },
+      options,
+    );
     const watch = watchOf(detector, clock);
     const levels = { highestLevel, directoryLevel };
     this.manager = new ManagerServer({
@@ -230,13 +243,15 @@ export class ClusterNode {
     const { host, detector, follower, manager } = this;
     host.onReports = (reports) => this.report(reports);
     host.onMap = (map) => this.onMap(map);
-    host.statusSources.push(manager.backups);
+    host.statusSources.push(manager.backups, this.strays);
+    host.hasStrays = () => this.strays.hasServingStrays;
     detector.onMapEpoch((epoch, from) => follower.heardOf(epoch, from));
     detector.start(host.maps.current.nodes.map(({ id }) => id));
     host.recovery = this.recovery;
     this.recovery.start();
     follower.start();
     manager.start();
+    this.strays.start();
     host.askForFullDisks((node) => detector.member(node)?.facts?.diskRoom === 'full');
     this.gossipFreeSpaceChanges();
     void this.refreshFacts();
@@ -353,6 +368,7 @@ export class ClusterNode {
   async stop(): Promise<void> {
     this.stopped = true;
     this.recovery.stop();
+    this.strays.stop();
     this.detector.leave();
     this.factsTimer?.cancel();
     const measuring = this.loadReporter.stop();

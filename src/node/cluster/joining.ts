@@ -31,6 +31,8 @@ export type JoiningParts = {
   readonly name: Pick<NameClaim, 'acquire' | 'release'>;
   /** A directory with a cluster id joins only that cluster. */
   readonly directory?: DirectoryMarks;
+  /** The id of the fenced cluster that an empty node has chosen. */
+  readonly scope?: string | undefined;
   readonly stopping?: AbortSignal;
 };
 
@@ -46,12 +48,13 @@ export async function joinCluster({
   node,
   name,
   directory,
+  scope = scopeOf(directory),
   stopping,
 }: JoiningParts): Promise<ClusterMap> {
   const inbox = bus.newInbox();
   let outcome: ClusterMap | RingraftError | undefined;
   const ownId = directory?.clusterId;
-  const subject = ownSubject(managerSubject(cluster), scopeOf(directory));
+  const subject = ownSubject(managerSubject(cluster), scope);
   const options = ownId === undefined ? {} : { headers: { [clusterIdHeader]: ownId } };
   const silence = ownId === undefined ? noManager : noOwnManager(ownId);
   let obstacle = silence;
@@ -100,7 +103,7 @@ export async function joinCluster({
   return outcome;
 }
 
-const noManager = 'the cluster has no manager at the moment, or no cluster has that name';
+export const noManager = 'the cluster has no manager at the moment, or no cluster has that name';
 const noOwnManager = (id: string): string =>
   `the data directory belongs to the cluster with id ${id}, which has no manager: to join another one, start the node empty`;
 

@@ -66,7 +66,8 @@ export class MapKeeper {
     }
     const founding = await mayFound();
     if (founding === undefined) throw new RingraftError('NOT_FOUND', 'the system shard holds no cluster map');
-    const map: ClusterMap = { ...founding, epoch: 1 };
+    const founded = founding.foundingId === undefined ? {} : { foundedAtMs: Math.floor(clock.wallMs()) };
+    const map: ClusterMap = { ...founding, ...founded, epoch: 1 };
     checkMap(map);
     const { nodes, shards } = map;
     const summary = `${shards.length} shards of ${map.replication} replicas on ${nodes.map(({ id }) => id).join(', ')}`;

@@ -1,6 +1,7 @@
 /** Parses kvd's command line. It has few flags, because all other settings are in the configuration file. */
 import { parseArgs } from 'node:util';
 import { maxLevelVariable, messageOf, RingraftError } from '../../base/index.js';
+import { isClusterId, noClusterId } from '../../protocol/wire/index.js';
 import { maxLevelOf } from './max-level.js';
 
 export type DaemonFlags = {
@@ -9,6 +10,8 @@ export type DaemonFlags = {
   readonly node: string;
   /** Set if the node joins an existing cluster. Undefined for a node named in the configuration. */
   readonly join: JoinFlags | undefined;
+  /** The ids of the clusters of the same name that this node's cluster replaces. */
+  readonly replaces?: readonly string[];
   readonly nats: readonly string[] | undefined;
   readonly data: string | undefined;
   readonly set: readonly string[];
@@ -48,6 +51,7 @@ Usage: kvd --node ID [options]
   --config FILE       configuration file            [default: cluster.config.json, or KVD_CONFIG; none with --join]
   --nats URL[,URL]    NATS servers, instead of those in the file (or NATS_URL)
   --data DIRECTORY    this node's own data directory [default: <dataDirectory>/<node id>]
+  --replace-cluster ID[,ID]  ignores the nodes of a lost cluster with this id, to bootstrap anew beside them
   --processes N       runs N nodes on this machine: ID, ID-p2 and so on; \`cores\`: one per core    [default: 1]
   --memory SIZE       limits the memory of all of them together, e.g. 512MiB; beyond it writes get BUSY
   --set PATH=VALUE    one setting, e.g. raft.leaseMs=100 (repeatable)
@@ -88,6 +92,7 @@ export function parseDaemonFlags(
     config: values.config ?? env.KVD_CONFIG,
     node,
     join,
+    ...(values['replace-cluster'] && { replaces: replacedIds(values['replace-cluster']) }),
     nats: (values.nats ?? env.NATS_URL)?.split(',').map((url) => url.trim()),
     data: values.data,
     set: values.set ?? [],
@@ -99,6 +104,17 @@ export function parseDaemonFlags(
     logLevel: values['log-level'],
     logFormat,
   };
+}
+
+function replacedIds(lists: readonly string[]): readonly string[] {
+  const ids = lists.flatMap((list) => list.split(','));
+  const invalid = ids.find((id) => id !== noClusterId && !isClusterId(id));
+  if (invalid === undefined) return ids;
+  const valid = `16 hexadecimal digits, as \`kvctl backup ls\` shows them, or ${noClusterId} for a cluster without an id`;
+  throw new RingraftError(
+    'CONFIG',
+    `invalid --replace-cluster ${JSON.stringify(invalid)}: a cluster id must be ${valid}`,
+  );
 }
 
 function joinFlags(
@@ -136,6 +152,7 @@ function parse(args: readonly string[]) {
         nats: { type: 'string' },
         data: { type: 'string' },
         set: { type: 'string', multiple: true },
+        'replace-cluster': { type: 'string', multiple: true },
         processes: { type: 'string' },
         memory: { type: 'string' },
         faults: { type: 'string' },

@@ -75,6 +75,8 @@ export class Host {
   /** Undefined until the node is serving. */
   mirrors: NodeMirrors | undefined;
   recovery: NodeRecovery | undefined;
+  /** Whether nodes of another cluster with the same name answer clients too. */
+  hasStrays: () => boolean = () => false;
   /** Components outside the host that add fields to its status. */
   readonly statusSources: { readonly status: Partial<NodeStatus> }[] = [];
 
@@ -111,6 +113,7 @@ export class Host {
       transactionClient: () => this.transactionClient,
       mirrors: () => this.mirrors,
       recovery: () => this.recovery,
+      hasStrays: () => this.hasStrays(),
       onReports: (reports) => this.onReports(reports),
       status: (only) => this.statusOf(only),
       traffic: () => this.traffic,

@@ -61,6 +61,7 @@ export type HostHooks = {
   readonly transactionClient: () => TransactionClient | undefined;
   readonly mirrors: () => NodeMirrors | undefined;
   readonly recovery: () => NodeRecovery | undefined;
+  readonly hasStrays: () => boolean;
   readonly onReports: (reports: readonly ShardReport[]) => void;
   readonly status: (only?: ShardId) => NodeStatus;
   readonly traffic: () => NodeTraffic;
@@ -241,7 +242,7 @@ export function buildAdministration(shared: Shared, built: WithEventLoop, hooks:
     ...{ replicas, system, leases, changes, backups, comparisons, onOutvoted, slowDisks },
     ...{ compareLeaderless, status, traffic, mirrors, recovery, scanSnapshots: built.scanSnapshots },
   });
-  const mapServer = new MapServer(shared);
+  const mapServer = new MapServer({ ...shared, hasStrays: hooks.hasStrays });
   return { backups, system, admin, mapServer };
 }
 

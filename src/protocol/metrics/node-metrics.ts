@@ -31,6 +31,15 @@ export function collectNodeMetrics(status: NodeStatus, sink: MetricSink): void {
   noteMirrors(status, sink);
   noteCredentials(status, sink);
   noteBackup(status, sink);
+  noteStrays(status, sink);
+}
+
+function noteStrays({ strays = [] }: NodeStatus, { gauge }: MetricSink): void {
+  const serving = strays.filter(({ state }) => state !== 'withdrawn');
+  gauge('stray_nodes', 'Running nodes of other clusters with the same name', strays.length);
+  gauge('stray_nodes_serving', 'Stray nodes that answer clients', serving.length);
+  const hasMajority = strays.some((stray) => stray.hasMajority);
+  gauge('stray_majority', '1 while another cluster with the same name has a majority', hasMajority ? 1 : 0);
 }
 
 function noteCredentials({ credentials }: NodeStatus, { gauge }: MetricSink): void {

@@ -29,6 +29,8 @@ export type LocalChannel = {
   servesAsFollower?(operation: Operation, shardId: ShardId): boolean;
   /** Whether the node gathers writes into large rounds itself, so that its client need not gather them for long. */
   pacesWrites?(): boolean;
+  /** Returns the node's cluster map. */
+  readonly map?: () => ClusterMap;
   /** Calls back with each cluster map of the node in which a bucket has changed. */
   followBuckets?(onMap: (map: ClusterMap) => void): void;
 };

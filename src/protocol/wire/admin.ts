@@ -13,6 +13,7 @@ import type { FollowedMirror, InspectedSource } from './mirror-sources.js';
 import type { BucketUse } from './quotas.js';
 import type { RecoveryAnswer, RecoveryRequest } from './recovery.js';
 import type { ScanSnapshotAnswer, ScanSnapshotRequest } from './scan-snapshots.js';
+import type { StrayNode } from './strays.js';
 import type { NodeTraffic } from './traffic.js';
 
 /** The leader's view of one follower's replication progress. */
@@ -159,6 +160,8 @@ export type NodeStatus = {
   readonly credentials?: Credentials;
   /** The node's `jetstreamLeafServers` that need no login. Absent if there are none, and from older nodes. */
   readonly openLeafPorts?: readonly string[];
+  /** The running nodes of other clusters with the same name. Absent if there are none, and from older nodes. */
+  readonly strays?: readonly StrayNode[];
   /** Why the node's leaf connection cannot serve JetStream consumers. Absent if it can, and from older nodes. */
   readonly leafProblem?: string;
   /**
@@ -200,8 +203,8 @@ export type AdminRequest =
       readonly configurationIndex: number;
       readonly members: readonly number[];
     }
-  /** Returns the node's copy of the cluster map. */
-  | { readonly op: 'map' }
+  /** Returns the node's copy of the cluster map. With `onlyOldReleases`, a node that knows that field returns none. */
+  | { readonly op: 'map'; readonly onlyOldReleases?: boolean }
   /** Returns how far a bootstrap node has come with its first start. Sent before a cluster is bootstrapped. */
   | { readonly op: 'founding' }
   /**

@@ -136,6 +136,8 @@ export type ClusterMap = {
   readonly lineage?: MapLineage;
   /** The cluster id, if the founding nodes agreed on it before the bootstrap. It becomes `lineage.cluster`. */
   readonly foundingId?: string;
+  /** When a cluster with a `foundingId` was bootstrapped, on its first manager's wall clock. */
+  readonly foundedAtMs?: number;
   /** The most recent branches of the map's history, oldest first. From feature level 15. */
   readonly branches?: readonly MapBranch[];
   /**
@@ -215,7 +217,12 @@ export const isLowerRank = (one: RecoveryRank, other: RecoveryRank): boolean =>
   (one[0] - other[0] || one[1] - other[1] || one[2] - other[2]) < 0;
 
 /** A map with the current leaders as the responding node knows them: `leaders[i]` leads `shards[i]`; null: unknown. */
-export type ClusterMapAnswer = { readonly map: ClusterMap; readonly leaders: readonly (NodeId | null)[] };
+export type ClusterMapAnswer = {
+  readonly map: ClusterMap;
+  readonly leaders: readonly (NodeId | null)[];
+  /** Nodes of another cluster with the same name answer clients too. */
+  readonly hasStrays?: true;
+};
 
 /** Why the map changed. */
 export type ChangeKind =

@@ -47,6 +47,7 @@ export * from './scan-codec.js';
 export * from './scan-snapshots.js';
 export * from './service-codec.js';
 export * from './splits.js';
+export * from './strays.js';
 export * from './subjects.js';
 export * from './traces.js';
 export * from './traffic.js';

@@ -79,3 +79,5 @@ export const generationAnnouncementSubject = (cluster: string): string => `_kv.$
 export const nameSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.name.${node}`;
 /** Every running node forwards these claims to `nameSubject`. */
 export const nameRelaySubject = (cluster: string, node: NodeId | '*'): string => `_kv.${cluster}.namerelay.${node}`;
+/** The nodes of all clusters with this name report themselves here. It never contains a cluster id. */
+export const censusSubject = (cluster: string): string => `_kv.${cluster}.census`;

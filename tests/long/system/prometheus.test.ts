@@ -30,7 +30,7 @@ const rules = readFileSync(join(deployed, 'prometheus', 'alerts.yml'), 'utf8');
 const { cluster: clusterName } = JSON.parse(readFileSync(join(packageRoot(), 'cluster.config.json'), 'utf8'));
 const alertNames = Array.from(rules.matchAll(/alert: (\w+)/g), ([, name]) => name as string);
 /** These need days to pass. timed-alerts.test.ts tries them on Prometheus's simulated clock. */
-const timedAlerts = alertNames.filter((name) => /Expir|Credential|Backup/.test(name));
+const timedAlerts = alertNames.filter((name) => /Expir|Credential|Backup|Stray|TwoClusters/.test(name));
 
 t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-monitoring-'));

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { metricsText } from '../../../src/protocol/metrics/index.js';
-import type { CredentialKind, NodeStatus } from '../../../src/protocol/wire/index.js';
+import type { CredentialKind, NodeStatus, StrayNode } from '../../../src/protocol/wire/index.js';
 import { findProgram } from '../../support/prometheus.js';
 import { aNode } from '../../support/statuses.js';
 
@@ -24,6 +24,10 @@ const expiring = (kind: CredentialKind, hours: number): Partial<NodeStatus> => (
   },
 });
 
+const stray = (state: StrayNode['state'], hasMajority: boolean): Partial<NodeStatus> => ({
+  strays: [{ node: aNode('n1', []).nodeId, clusterId: 'none', state, hasMajority }],
+});
+
 const unreadable = { credentials: { expiries: [], unreadable: [{ source: 'ca.pem', reason: 'gone' }] } };
 const backedUp = { lastBackup: { kind: 'backup', location: '/b/', takenAtMs: hourMs, ageMs: 0 } } as const;
 
@@ -34,6 +38,9 @@ const cases: readonly (readonly [string, Partial<NodeStatus>, number, number])[]
   ['RingraftExpiryImminent', expiring('ca', 3 * 24 + 2), 1, 3],
   ['RingraftExpiryImminent', expiring('login', 3 * 24 + 2), 1, 3],
   ['RingraftCredentialUnreadable', unreadable, 0, 1],
+  ['RingraftStrayNodes', stray('withdrawn', false), 0, 1],
+  ['RingraftStrayServes', stray('oldRelease', false), 0, 1],
+  ['RingraftTwoClusters', stray('serving', true), 0, 1],
   ['RingraftBackupOld', backedUp, 26, 28],
   ['RingraftNoBackup', { lastBackup: null }, 25, 28],
 ];
@@ -44,7 +51,7 @@ t.test('each time-based alert starts firing at its hour', { skip }, async (t) =>
   const firing = 'count by (alertname) (ALERTS{alertstate="firing", alertname=~"NAME"})';
   for (const [alert, fields, silentHour, firingHour] of cases) {
     const text = await metricsText([aNode('n1', [], fields), aNode('n2', [], fields)]);
-    const series = [...text.matchAll(/^(ringraft_\w*(?:expiry|backup|credential)\w*\{.*\}) (\S+)$/gm)];
+    const series = [...text.matchAll(/^(ringraft_\w*(?:expiry|backup|stray|credential)\w*\{.*\}) (\S+)$/gm)];
     const expr = `${firing.replace('NAME', alert.includes('Backup') ? '.*Backup.*' : alert)} > bool 0`;
     const rulesTest = {
       rule_files: [join(packageRoot(), 'scripts', 'deploy', 'prometheus', 'alerts.yml')],

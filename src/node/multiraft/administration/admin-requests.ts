@@ -113,7 +113,7 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
     incarnation: optional('the number of a life', isCount),
     map: optional('a cluster map', isObject),
   },
-  map: {},
+  map: { onlyOldReleases: optional('true or false', isFlag) },
   founding: {},
   featureLevel: { prepare: optional('a feature level', isPositive) },
 };

@@ -209,7 +209,7 @@ export class AdminServer {
         this.parts.replicas.accept(request);
         return { done: true };
       case 'map':
-        return { map: this.parts.maps.current };
+        return request.onlyOldReleases === true ? { done: true } : { map: this.parts.maps.current };
       case 'founding':
         return {
           founding: this.parts.maps.isFounded || this.parts.system.hasRecords ? 'established' : 'founding',

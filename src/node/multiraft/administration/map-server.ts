@@ -12,6 +12,7 @@ export type MapServerParts = {
   readonly options: Pick<HostOptions, 'cluster'>;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
+  readonly hasStrays: () => boolean;
 };
 
 export class MapServer {
@@ -39,7 +40,7 @@ export class MapServer {
     const { bus, maps, groups } = this.parts;
     const map = maps.current;
     const leaders = map.shards.map((shard) => groups.get(shard.id)?.leaderNode ?? null);
-    const found: ClusterMapAnswer = { map, leaders };
+    const found: ClusterMapAnswer = { map, leaders, ...(this.parts.hasStrays() && { hasStrays: true }) };
     return encodeAnswer(found, bus.maxPayloadBytes, 'raise it');
   }
 }

@@ -77,6 +77,7 @@ export class OperationServer {
       pacesWrites: () => writes.pacing.isActive,
       take: (batch, tell) => this.take(batch, tell),
       servesAsFollower: (operation, shardId) => followerReads.accepts(operation, shardId),
+      map: () => this.parts.maps.current,
       followBuckets: (onMap) => void this.bucketFollowers.push(onMap),
     };
   }

@@ -4,7 +4,13 @@ import { isRingraftError, type NodeId } from '../../../../src/base/index.js';
 import { type BootstrapParts, type BootstrapResult, decideBeginning } from '../../../../src/node/cluster/bootstrap.js';
 import { checkConfiguration, foundingMap } from '../../../../src/node/cluster/founding-map.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import { adminSubject, type ClusterMap, type FoundingState, mapSubject } from '../../../../src/protocol/wire/index.js';
+import {
+  adminSubject,
+  type ClusterMap,
+  type FoundingState,
+  managerSubject,
+  mapSubject,
+} from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { usualSettings, usualTimings } from '../../../support/maps.js';
 import { silentLogger } from '../../../support/silent-logger.js';
@@ -17,6 +23,7 @@ const foundingOf = (nodes: readonly NodeId[]): ClusterMap => aMap(2, nodes, { ep
 class Place {
   readonly clock = new VirtualClock();
   readonly bus = new LocalBus(this.clock);
+  readonly warnings: string[] = [];
   readonly stopping = new AbortController();
 
   constructor(readonly nodes: readonly NodeId[]) {}
@@ -24,8 +31,9 @@ class Place {
   ask(node: NodeId, reached: BootstrapParts['reached'] = 'none', hasData = false): Promise<BootstrapResult> {
     const { clock, bus, nodes, stopping } = this;
     const founding = foundingOf(nodes);
+    const logger = { ...silentLogger, warn: (_: unknown, message: string) => void this.warnings.push(message) };
     return decideBeginning({
-      ...{ bus, clock, logger: silentLogger, nodeId: node, reached, hasData, founding },
+      ...{ bus, clock, logger, nodeId: node, reached, hasData, founding },
       stopping: stopping.signal,
     });
   }
@@ -37,10 +45,12 @@ class Place {
     });
   }
 
-  serves(map: ClusterMap): void {
-    this.bus.subscribe('client', mapSubject('test'), ({ replyTo }) => {
-      if (replyTo !== undefined) this.bus.publish('client', replyTo, Buffer.from(JSON.stringify({ map, leaders: [] })));
-    });
+  serves(map: ClusterMap, hasMajority = true): void {
+    for (const subject of [mapSubject('test'), ...(hasMajority ? [managerSubject('test')] : [])])
+      this.bus.subscribe('client', subject, ({ replyTo }) => {
+        if (replyTo !== undefined)
+          this.bus.publish('client', replyTo, Buffer.from(JSON.stringify({ map, leaders: [] })));
+      });
   }
 
   /** The result within `ms`, or undefined if there is none yet. */
@@ -224,4 +234,24 @@ test('no cluster is bootstrapped with more shards than max_payload allows, but o
   t.true((await begin(512)).mayFound);
   await t.throwsAsync(begin(513), { code: 'CONFIG', message: /513 shards need a max_payload of 32832 bytes/ });
   t.false((await begin(513, 'done')).mayFound);
+});
+
+const withClusterId = (cluster: string): ClusterMap =>
+  aMap(2, five, { epoch: 9, lineage: { cluster, buckets: {}, removed: [] } });
+const [idA, idB] = ['a'.repeat(16), 'b'.repeat(16)];
+
+test('an empty node enters a sole cluster without a majority, and logs how to bootstrap anew', async (t) => {
+  const place = new Place(five);
+  place.serves(withClusterId(idA), false);
+  t.deepEqual(await place.within(1500, place.ask(n1)), { map: withClusterId(idA), mayFound: false });
+  t.regex(place.warnings[0] ?? '', /has no majority.*--replace-cluster a{16}$/);
+});
+
+test('an empty node that sees two clusters waits until one has a majority', async (t) => {
+  const place = new Place(five);
+  for (const id of [idA, idB]) place.serves(withClusterId(id), false);
+  const asked = place.ask(n1);
+  t.is(await place.within(5000, asked), undefined);
+  place.serves(withClusterId(idA));
+  t.deepEqual(await place.within(500, asked), { map: withClusterId(idA), mayFound: false });
 });

@@ -1,0 +1,86 @@
+/**
+ * Decides from the census whether a node must leave the clients to another cluster of the same name.
+ *
+ * Invariants:
+ * 1. A node withdraws only if the other cluster has a majority and its own has none.
+ * 2. It resumes when its own cluster has a majority.
+ * 3. Otherwise only the younger cluster resumes by itself. So old machines do not take over while their successor
+ *    restarts, and cannot keep it from coming back. A wrong clock can reverse the roles, but costs no data.
+ * 4. A node never withdraws for a cluster that the operator has declared replaced.
+ */
+import type { Clock, NodeId } from '../../../base/index.js';
+import { type ClusterMap, noClusterId } from '../../../protocol/wire/index.js';
+import { type Census, idOrNone, type NodeReport } from './census.js';
+
+export type StrayOptions = {
+  readonly nodeId: NodeId;
+  /** The machine's name, by which an operator tells two nodes of one name apart. */
+  readonly hostname?: string | undefined;
+  /** The ids of the clusters that this one replaces (`kvd --replace-cluster`). */
+  readonly replaces?: readonly string[] | undefined;
+};
+
+export class Precedence {
+  constructor(
+    private readonly census: Census,
+    private readonly clock: Clock,
+    private readonly map: () => ClusterMap,
+    private readonly options: StrayOptions,
+  ) {}
+
+  ownReport(isWithdrawn = false): NodeReport {
+    const map = this.map();
+    // A cluster that is being bootstrapped has no time in its map yet.
+    const foundedAtMs = map.foundingId === undefined ? undefined : (map.foundedAtMs ?? Math.floor(this.clock.wallMs()));
+    const { nodeId: node, hostname: host } = this.options;
+    return { node, clusterId: idOrNone(map), foundedAtMs, host, isWithdrawn };
+  }
+
+  get strays(): readonly NodeReport[] {
+    const own = this.ownReport();
+    return this.census.reports.filter((report) => areOfTwoClusters(own, report));
+  }
+
+  /** The nodes of this cluster that the census has heard. */
+  get peers(): readonly NodeReport[] {
+    return this.census.reports.filter(({ clusterId }) => clusterId === idOrNone(this.map()));
+  }
+
+  get hasMajority(): boolean {
+    return this.census.hasMajority(idOrNone(this.map()));
+  }
+
+  /** The strays for whose cluster this node may have to withdraw. */
+  get rivals(): readonly NodeReport[] {
+    const { replaces = [] } = this.options;
+    return this.strays.filter(({ clusterId, isWithdrawn }) => !isWithdrawn && !replaces.includes(clusterId));
+  }
+
+  /** A node of the cluster for which this node must withdraw now, if there is one. */
+  get winner(): NodeReport | undefined {
+    return this.rivals.find((rival) => this.census.hasMajority(rival.clusterId) && !this.mayServeBeside(rival));
+  }
+
+  mayServeBeside(rival: NodeReport): boolean {
+    if (this.hasMajority) return true;
+    return this.isYoungerThan(rival) && (this.couldElect || !this.census.hasMajority(rival.clusterId));
+  }
+
+  isYoungerThan({ foundedAtMs = 0 }: NodeReport): boolean {
+    return (this.ownReport().foundedAtMs ?? 0) > foundedAtMs;
+  }
+
+  /** Whether a majority of the system shard's nodes runs, withdrawn or not. */
+  private get couldElect(): boolean {
+    const running = new Set([this.options.nodeId, ...this.peers.map(({ node }) => node)]);
+    const { replicas } = this.map().system;
+    return 2 * replicas.filter(({ nodeId }) => running.has(nodeId)).length > replicas.length;
+  }
+}
+
+/** A node without an id may be a member that has not heard of the id yet, unless the cluster has always had one. */
+function areOfTwoClusters(one: NodeReport, other: NodeReport): boolean {
+  if (one.clusterId === other.clusterId) return false;
+  const haveIds = one.clusterId !== noClusterId && other.clusterId !== noClusterId;
+  return haveIds || (one.foundedAtMs ?? other.foundedAtMs) !== undefined;
+}

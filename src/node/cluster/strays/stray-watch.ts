@@ -1,0 +1,105 @@
+/** A running node's part in the census. It reports strays, and restarts the node if it must withdraw itself. */
+import type { Clock, Logger, Timer } from '../../../base/index.js';
+import type { Bus } from '../../../protocol/transport/index.js';
+import type { ClusterMap, NodeStatus, StrayNode } from '../../../protocol/wire/index.js';
+import { Census, censusEveryMs } from './census.js';
+import { OldReleaseProbe, probeEveryMs } from './old-releases.js';
+import { Precedence, type StrayOptions } from './precedence.js';
+import { electionAllowanceMs } from './withdrawal.js';
+
+/** Every node hears every announcement, so without strays a cluster sends at most about one per tick. */
+const minTicksPerAnnouncement = 3;
+
+export type StrayWatchParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly map: () => ClusterMap;
+  readonly isManager: () => boolean;
+  /** The next incarnation waits in `waitWhileStray`. */
+  readonly restart: () => void;
+};
+
+export class StrayWatch {
+  private readonly census: Census;
+  private readonly precedence: Precedence;
+  private readonly oldReleases: OldReleaseProbe;
+  private timer: Timer | undefined;
+  private ticks = 0;
+  /** Counted in ticks, so that a pause of the process does not count. */
+  private ticksWithWinner = 0;
+  private logged = '[]';
+
+  constructor(
+    private readonly parts: StrayWatchParts,
+    options: StrayOptions,
+  ) {
+    const { bus, clock, map } = parts;
+    this.census = new Census(bus, clock, map().cluster);
+    this.precedence = new Precedence(this.census, clock, map, options);
+    this.oldReleases = new OldReleaseProbe(bus, clock, map, options.nodeId);
+  }
+
+  start(): void {
+    this.census.listen(() => this.precedence.ownReport());
+    this.tick();
+  }
+
+  stop(): void {
+    this.timer?.cancel();
+    this.census.close();
+    this.oldReleases.close();
+  }
+
+  get status(): Pick<NodeStatus, 'strays'> {
+    const { strays } = this;
+    return strays.length === 0 ? {} : { strays };
+  }
+
+  /** Whether a node of another cluster answers on the subjects of clients. */
+  get hasServingStrays(): boolean {
+    return this.strays.some(({ state }) => state !== 'withdrawn');
+  }
+
+  private get strays(): readonly StrayNode[] {
+    const reported = this.precedence.strays.map(({ node, clusterId, host, isWithdrawn }) => {
+      return { node, clusterId, ...(host && { host }), state: isWithdrawn ? 'withdrawn' : 'serving' } as const;
+    });
+    return [...reported, ...this.oldReleases.strays]
+      .map((stray) => ({ ...stray, hasMajority: this.census.hasMajority(stray.clusterId) }))
+      .sort((one, other) => (one.clusterId + one.node < other.clusterId + other.node ? -1 : 1));
+  }
+
+  private tick(): void {
+    const { clock, logger, map, restart } = this.parts;
+    const { winner } = this.precedence;
+    this.ticksWithWinner = winner === undefined ? 0 : this.ticksWithWinner + 1;
+    if (this.ticksWithWinner * censusEveryMs > electionAllowanceMs(map())) {
+      const message = 'another cluster of this name has a majority, and this one has none: restarting to withdraw';
+      logger.warn({ clusterId: winner?.clusterId }, message);
+      restart();
+      return;
+    }
+    this.send(this.ticks++);
+    this.logChange();
+    this.timer = clock.after(censusEveryMs, () => this.tick());
+  }
+
+  private send(tick: number): void {
+    const { census, precedence, oldReleases, parts } = this;
+    const isDue = tick % Math.max(minTicksPerAnnouncement, parts.map().nodes.length) === 0;
+    if (isDue || precedence.strays.length > 0) census.announce(precedence.ownReport());
+    if (this.hasServingStrays) census.askManagers();
+    if ((tick * censusEveryMs) % probeEveryMs !== 0) return;
+    oldReleases.probe();
+    if (parts.isManager()) oldReleases.sample();
+  }
+
+  private logChange(): void {
+    const strays = this.strays.map(({ node, clusterId }) => `${node} of ${clusterId}`);
+    if (JSON.stringify(strays) === this.logged) return;
+    this.logged = JSON.stringify(strays);
+    if (strays.length > 0)
+      this.parts.logger.warn({ strays }, 'nodes of another cluster of this name are running: see `kvctl status`');
+  }
+}

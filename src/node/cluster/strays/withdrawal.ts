@@ -1,0 +1,120 @@
+/**
+ * Holds a starting node back while another cluster of the same name serves. The node has no subscription for clients
+ * or for Raft yet, so it answers no client and helps no majority. It writes nothing.
+ *
+ * It waits instead of exiting. A service manager would restart it until it hit an outage of the other cluster.
+ */
+import { type Clock, type Logger, pause, pauseUnlessAborted, RingraftError } from '../../../base/index.js';
+import type { Bus } from '../../../protocol/transport/index.js';
+import type { ClusterMap } from '../../../protocol/wire/index.js';
+import { Census, censusEveryMs, idOrNone, type NodeReport } from './census.js';
+import { Precedence, type StrayOptions } from './precedence.js';
+
+/** The request is sent twice at least, because a NATS server learns of remote subscriptions with a delay. */
+const askNodesEveryMs = 25;
+const maxSilenceMs = 500;
+const askManagersEveryMs = 250;
+const logEveryMs = 60_000;
+
+export type WithdrawalParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly stopping?: AbortSignal;
+  /** Receives the reason when the node withdraws, and undefined when it resumes. */
+  readonly onWithdrawn?: (reason: string | undefined) => void;
+};
+
+/** How long a cluster may be without a manager before it counts as having no majority. */
+export const electionAllowanceMs = ({ raft }: ClusterMap): number => Math.max(3000, 6 * raft.electionTimeoutMs);
+
+/**
+ * Resolves with the result of `loadMap` when the node may start. The first census runs beside that call, so it adds
+ * nothing to an ordinary start. Rejects with CLOSED if `stopping` is aborted while it waits.
+ */
+export async function waitWhileStray(
+  parts: WithdrawalParts,
+  options: StrayOptions & { readonly cluster: string },
+  loadMap: () => Promise<ClusterMap>,
+): Promise<ClusterMap> {
+  const census = new Census(parts.bus, parts.clock, options.cluster);
+  try {
+    const [map] = await Promise.all([loadMap(), findNodes(census, parts.clock)]);
+    const withdrawal = new Withdrawal(parts, map, census, new Precedence(census, parts.clock, () => map, options));
+    const winner = await withdrawal.findWinner();
+    if (winner === undefined) return map;
+    await withdrawal.waitFor(winner);
+    // The node's cluster may have got its majority from a forced recovery.
+    return await loadMap();
+  } finally {
+    census.close();
+  }
+}
+
+async function findNodes(census: Census, clock: Clock): Promise<void> {
+  for (let round = 0; round * askNodesEveryMs < maxSilenceMs; round++) {
+    census.askNodes();
+    await pause(clock, askNodesEveryMs);
+    if (round > 0 && census.responses > 0) return;
+  }
+}
+
+/** Throws CONFIG if the data directory belongs to a cluster that the operator has declared replaced. */
+export function checkNotReplaced(clusterId: string | undefined, { replaces }: StrayOptions): void {
+  if (clusterId === undefined || replaces?.includes(clusterId) !== true) return;
+  const problem = `--replace-cluster ${clusterId} names the cluster that this data directory belongs to`;
+  throw new RingraftError('CONFIG', `${problem}: move the directory away, or start the node without the flag`);
+}
+
+class Withdrawal {
+  constructor(
+    private readonly parts: WithdrawalParts,
+    private readonly map: ClusterMap,
+    private readonly census: Census,
+    private readonly precedence: Precedence,
+  ) {}
+
+  /** Gives the other cluster the time to finish an election, unless that would delay its successor. */
+  async findWinner(): Promise<NodeReport | undefined> {
+    const { census, precedence } = this;
+    const isContested = precedence.rivals.length > 0 || precedence.peers.some(({ isWithdrawn }) => isWithdrawn);
+    if (!isContested) return undefined;
+    for (let waitedMs = 0; waitedMs < electionAllowanceMs(this.map); waitedMs += askManagersEveryMs) {
+      census.askNodes();
+      census.askManagers();
+      await this.rest(askManagersEveryMs);
+      const { winner, rivals, hasMajority } = precedence;
+      const isYoungest = rivals.length > 0 && rivals.every((rival) => precedence.isYoungerThan(rival));
+      if (winner !== undefined || hasMajority || isYoungest) return winner;
+    }
+    return undefined;
+  }
+
+  async waitFor(winner: NodeReport): Promise<void> {
+    const { census, precedence } = this;
+    const { logger, onWithdrawn } = this.parts;
+    const reason = withdrawalText(this.map, winner);
+    onWithdrawn?.(reason);
+    this.census.listen(() => this.precedence.ownReport(true));
+    for (let waitedMs = 0; !precedence.mayServeBeside(winner); waitedMs += censusEveryMs) {
+      if (waitedMs % logEveryMs === 0) logger.error({}, reason);
+      census.announce(precedence.ownReport(true));
+      census.askManagers();
+      await this.rest(censusEveryMs);
+    }
+    onWithdrawn?.(undefined);
+    logger.warn({}, 'resuming: the cluster of this node can serve again');
+  }
+
+  private async rest(delayMs: number): Promise<void> {
+    const { clock, stopping } = this.parts;
+    await (stopping === undefined ? pause(clock, delayMs) : pauseUnlessAborted(clock, delayMs, stopping));
+    if (stopping?.aborted === true) throw new RingraftError('CLOSED', 'stopped while waiting for another cluster');
+  }
+}
+
+const withdrawalText = (map: ClusterMap, { clusterId }: NodeReport): string =>
+  `withdrawn: another cluster named ${map.cluster} (id ${clusterId}) had a majority when the cluster of this node ` +
+  `(id ${idOrNone(map)}) had none. The node answers no client and keeps its data. To reuse the machine, stop the ` +
+  'node, move its data directory away, and start it empty under a free name. To read the data, start it on a separate ' +
+  'NATS server (--nats). To go back to this cluster, stop the other one and restart these nodes.';

@@ -43,7 +43,7 @@ t.test('a data directory in use, or of another node, is refused, and so is a nam
   t.match(foreign.stdout.toString() + foreign.stderr, /belongs to node n1/);
   const namesake = await runProgram(kvdPath, [...args, '--node', 'n1', '--data', join(cluster.directory, 'empty')]);
   t.equal(namesake.code, 3, 'another process has the name');
-  t.match(namesake.stdout.toString(), /already running as process \d+ on \S+ with data directory \S+n1\. Stop/);
+  t.match(namesake.stdout.toString(), /already running as process \d+ on \S+ with data directory .+\/n1\. Stop/);
   await cluster.signal('n1', 'SIGTERM');
   const reshaped = await runProgram(kvdPath, [...args, '--node', 'n1', '--set', 'shards=5']);
   t.equal(reshaped.code, 2, 'data that were placed otherwise');

@@ -71,12 +71,12 @@ export class ServingCluster {
   private async resolve(answer: ClusterMapAnswer, timeoutMs: number): Promise<ClusterMapAnswer> {
     const { known } = this;
     const own = known && (await this.askNodes(known, timeoutMs));
-    if (own?.leaders.some((leader) => leader !== null)) return own;
+    // The nodes of a fenced cluster withdraw if it has lost its majority for long.
+    if (own !== undefined) return own;
     const { cluster } = answer.map;
     const managed = (await this.ask(managerSubject(cluster), mapRequest, timeoutMs))?.map;
     if (managed !== undefined)
       return clusterIdOf(managed) === clusterIdOf(answer.map) ? answer : withoutLeaders(managed);
-    if (own !== undefined) return own;
     if (known === undefined || clusterIdOf(known) === undefined) return answer;
     // Leaders prove a majority too, for a login that cannot reach the manager.
     if (answer.leaders.some((leader) => leader !== null) && (isFenced(answer.map) || !isFenced(known))) return answer;

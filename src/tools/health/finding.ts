@@ -9,6 +9,7 @@ import type {
   Liveness,
   NodeCondition,
   ReplicaDifference,
+  StrayNode,
   UnreadableCredential,
 } from '../../protocol/wire/index.js';
 
@@ -61,7 +62,15 @@ export type CredentialFinding =
 /** The last backup; a warning if it is old. `backup` is null if none is recorded. */
 export type BackupFinding = Found<'lastBackup', 'warning' | 'notice', { backup: LastBackup | null }>;
 
+/** Nodes of another cluster with the same name are running. `majority`: that cluster has one. */
+export type StrayFinding = Found<
+  'strays',
+  'problem' | 'warning',
+  { cluster: string; clusterId: string; state: StrayNode['state'] | 'majority'; strays: readonly StrayNode[] }
+>;
+
 export type NodeFinding =
+  | StrayFinding
   | CredentialFinding
   | LeaderlessFinding
   | DiskFinding

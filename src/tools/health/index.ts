@@ -23,6 +23,7 @@ export type {
   RecoveryFinding,
   Severity,
   ShardFinding,
+  StrayFinding,
 } from './finding.js';
 export { type IndexProgress, indexProgress } from './indexes.js';
 export { judgeBackup, lastBackupOf } from './last-backup.js';
@@ -40,6 +41,7 @@ export {
 } from './restart.js';
 export { judgeShard, memberOf, type SeenReplica } from './shard.js';
 export { copiedPartOf, minCopiedPart, type SnapshotProgress, snapshotProgressOf } from './snapshots.js';
+export { judgeStrays, straysOf } from './strays.js';
 export {
   fetchConfirmedHealth,
   fetchHealth,

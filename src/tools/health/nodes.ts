@@ -7,6 +7,7 @@ import type { NodeFinding } from './finding.js';
 import { judgeCopies, waitingCopiesOf } from './leaderless-replicas.js';
 import { judgeLeafPorts } from './leaf-ports.js';
 import { judgeLinks } from './links.js';
+import { judgeStrays } from './strays.js';
 import type { SurveyedNode } from './survey.js';
 
 /** Reports a node on whose liveness the manager and this client disagree. */
@@ -29,6 +30,7 @@ export const rebuildingOf = ({ shards }: NodeStatus): number =>
 
 /** `view` is undefined if no manager responds. */
 export const judgeNodes = (nodes: readonly SurveyedNode[], view: ClusterView | undefined): readonly NodeFinding[] => [
+  ...judgeStrays(nodes),
   ...judgeLinks(nodes),
   ...nodes.flatMap(({ id, status }) => judgeFreeSpace(id, status?.disk, status?.wal.isFull === true)),
   ...nodes.flatMap(({ id, status }) => judgeSpeed(id, status?.diskSpeed)),

@@ -4,13 +4,15 @@ import { highest, type NodeId } from '../../../base/index.js';
 import { formatBytes, shortList } from '../../../base/text/index.js';
 import { checkCredentials } from '../../../client/connection/index.js';
 import type { ClusterHealth } from '../../../protocol/health/index.js';
-import type {
-  ComparedDiskSpeed,
-  LastBackup,
-  MemoryParts,
-  NodeCondition,
-  NodeStatus,
-  ReplicaDifference,
+import {
+  type ComparedDiskSpeed,
+  clusterIdOf,
+  type LastBackup,
+  type MemoryParts,
+  type NodeCondition,
+  type NodeStatus,
+  type ReplicaDifference,
+  type StrayNode,
 } from '../../../protocol/wire/index.js';
 import {
   type CredentialFinding,
@@ -26,11 +28,13 @@ import {
   judgeReplicas,
   judgeRollback,
   judgeSpeed,
+  judgeStrays,
   lastBackupOf,
   type RecoveryFinding,
   type ReplicaBacklog,
   type Severity,
   type SurveyedNode,
+  straysOf,
   type Verdict,
   verdictOf,
   waitingCopiesOf,
@@ -155,6 +159,10 @@ type Finding = { readonly severity: Severity; readonly message: string };
 
 type Found = {
   readonly cluster: string;
+  /** Null if the cluster has no id yet. */
+  readonly clusterId: string | null;
+  /** The running nodes of other clusters with the same name. */
+  readonly strays: readonly StrayNode[];
   readonly natsUrl: string | null;
   /** Whether the verdict is `healthy`. */
   readonly healthy: boolean;
@@ -209,6 +217,8 @@ async function look(context: Context): Promise<Seen> {
   const verdict = verdictOf(health, problems);
   const found: Found = {
     cluster: map.cluster,
+    clusterId: clusterIdOf(map) ?? null,
+    strays: straysOf(health.nodes),
     natsUrl: local === undefined ? null : serverText(local),
     healthy: verdict.state === 'healthy',
     verdict,
@@ -301,6 +311,7 @@ function findingsOf(
 ): readonly Finding[] {
   const judged = [
     ...first,
+    ...judgeStrays(health.nodes),
     ...judgeReplicas(health),
     ...judgeLeafPorts(nodes),
     ...nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
@@ -340,6 +351,7 @@ function drawn({ found, conditions }: Seen, { withShards, withMemory }: Wanted, 
     drawNodes(nodes, conditions, colors),
     withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
     engineLine(nodes),
+    found.clusterId === null ? '' : `cluster id: ${found.clusterId}\n`,
     withShards ? drawShards(shards, colors) : '',
     ...findings.map((finding) => findingLine(finding, colors)),
   ].join('');

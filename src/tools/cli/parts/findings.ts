@@ -6,6 +6,7 @@ import { notReadyText } from '../../../protocol/health/index.js';
 import { expiryWords, type LastBackup, openLeafPortWarning, slowDiskWords } from '../../../protocol/wire/index.js';
 import type { BackupFinding, ClusterFinding, LastContact, NodeFinding } from '../../health/index.js';
 import type { Colors } from '../../terminal/index.js';
+import { strayText } from './stray-findings.js';
 
 type Finding = BackupFinding | ClusterFinding | NodeFinding;
 type UnhealthyNode = Extract<ClusterFinding, { readonly type: 'nodeUnwell' }>;
@@ -103,6 +104,8 @@ export function findingText(finding: Finding): string {
     }
     case 'credentialUnreadable':
       return `cannot read the expiry date in ${finding.source}: ${finding.reason} (used by ${shortList(finding.users)})`;
+    case 'strays':
+      return strayText(finding);
     case 'leafPortOpen':
       return `${shortList(finding.users)}: ${openLeafPortWarning(finding.url)}`;
     case 'leafUnusable':

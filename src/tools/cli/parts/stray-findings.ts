@@ -1,0 +1,16 @@
+/** The text of a finding about nodes of another cluster with the same name. */
+import type { StrayFinding } from '../../health/index.js';
+
+const remedies: Readonly<Record<StrayFinding['state'], string>> = {
+  withdrawn: 'withdrawn, answering no client. Stop kvd there, and move its data directory away',
+  serving: 'answering clients, and about to withdraw if this cluster has a majority. Stop kvd there',
+  oldRelease:
+    "release 0.3 or older, answering clients with errors or old data. Stop kvd there, or change the nodes' login",
+  majority: "it has a majority, and accepts writes. Stop all nodes of one cluster now, or change the nodes' login",
+};
+
+export function strayText({ cluster, clusterId, state, strays }: StrayFinding): string {
+  const names = strays.map(({ node, host }) => (host === undefined ? node : `${node} on ${host}`)).join(', ');
+  const nodes = strays.length === 1 ? 'node' : 'nodes';
+  return `stray ${nodes} ${names} of another cluster named ${cluster} (id ${clusterId}): ${remedies[state]}`;
+}

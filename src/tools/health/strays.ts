@@ -1,0 +1,29 @@
+/** The health check for nodes of other clusters with the same name. Each is reported once, however many nodes see it. Pure. */
+import type { NodeStatus, StrayNode } from '../../protocol/wire/index.js';
+import type { StrayFinding } from './finding.js';
+
+type Reporter = { readonly status: Pick<NodeStatus, 'cluster' | 'strays'> | undefined };
+
+const dangerOf = ({ state, hasMajority }: StrayNode): number => (hasMajority ? 2 : 0) + (state === 'withdrawn' ? 0 : 1);
+
+/** Where the reports on a stray differ, the worst counts. */
+export function straysOf(nodes: readonly Reporter[]): readonly StrayNode[] {
+  const all = nodes.flatMap(({ status }) => status?.strays ?? []).sort((one, other) => dangerOf(one) - dangerOf(other));
+  const worst = new Map(all.map((stray) => [`${stray.clusterId} ${stray.node}`, stray]));
+  return [...worst].sort(([one], [other]) => (one < other ? -1 : 1)).map(([, stray]) => stray);
+}
+
+/** Returns one finding for each cluster and state. */
+export function judgeStrays(nodes: readonly Reporter[]): readonly StrayFinding[] {
+  const cluster = nodes.find(({ status }) => status !== undefined)?.status?.cluster ?? '';
+  const findings = new Map<string, StrayFinding>();
+  for (const stray of straysOf(nodes)) {
+    const { clusterId } = stray;
+    const state = stray.hasMajority ? 'majority' : stray.state;
+    const key = `${clusterId} ${state}`;
+    const strays = [...(findings.get(key)?.strays ?? []), stray];
+    const severity = state === 'withdrawn' ? 'warning' : 'problem';
+    findings.set(key, { type: 'strays', severity, cluster, clusterId, state, strays });
+  }
+  return [...findings.values()];
+}

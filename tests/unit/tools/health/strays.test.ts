@@ -1,0 +1,26 @@
+/** Goal: every stray is named once, with the worst state that a node reports. Method: written reports. */
+import test from '#ava';
+import { nodeId } from '../../../../src/base/index.js';
+import type { StrayNode } from '../../../../src/protocol/wire/index.js';
+import { findingText } from '../../../../src/tools/cli/parts/findings.js';
+import { judgeStrays } from '../../../../src/tools/health/index.js';
+
+const n1: StrayNode = { node: nodeId('n1'), clusterId: 'ab', host: 'db1', state: 'withdrawn', hasMajority: false };
+const n2: StrayNode = { node: nodeId('n2'), clusterId: 'ab', state: 'withdrawn', hasMajority: false };
+
+const linesOf = (...reports: (readonly StrayNode[])[]): readonly string[] =>
+  judgeStrays([{ status: undefined }, ...reports.map((strays) => ({ status: { cluster: 'main', strays } }))]).map(
+    (finding) => `${finding.severity}: ${findingText(finding).split('. ')[0]}`,
+  );
+
+test('withdrawn strays are one warning', (t) => {
+  t.deepEqual(linesOf([n2], [], [n1, n2]), [
+    'warning: stray nodes n1 on db1, n2 of another cluster named main (id ab): withdrawn, answering no client',
+  ]);
+});
+
+test('a second majority is a problem, even if only one node sees it', (t) => {
+  t.deepEqual(linesOf([{ ...n2, state: 'serving', hasMajority: true }], [n2]), [
+    'problem: stray node n2 of another cluster named main (id ab): it has a majority, and accepts writes',
+  ]);
+});

@@ -1,6 +1,6 @@
 /** The node settings for one run of a self-managed cluster. */
 import type { ValueLimits } from '../../src/storage/value-files/index.js';
-import { retention, trimming } from './retention.js';
+import { retention, snapshotDelayMsOf, trimming } from './retention.js';
 import type { NodeSettings } from './sim-node.js';
 import { drawnTimings } from './simulation.js';
 import type { World } from './world.js';
@@ -40,6 +40,7 @@ export function drawNodeSettings(world: World, hasValueFiles = false): NodeSetti
       ...trimming(world.pick([20_000, 200_000])),
       diskStallMs: world.pick([300, 2000]),
     },
+    snapshotDelayMs: snapshotDelayMsOf(world.seed),
     segmentBytes: world.pick([64 * 1024, 256 * 1024]),
     cacheBytes: world.pick([2000, 100_000]),
   };

@@ -3,6 +3,7 @@
  * ordinary seeds draw, so a mutant that is found here is within the reach of `npm run sim`.
  */
 import type { SeededMutantName } from './mutants.js';
+import { snapshotDelayMsOf } from './retention.js';
 import { type Company, companyOf } from './split-load.js';
 
 export type Trigger = {
@@ -112,7 +113,10 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'snapshot-ignores-decisions': store('snapshot', ['snapshot'], 'reorder,slow-disk'),
   'snapshot-without-pause': store('snapshot', ['snapshot'], 'reorder,slow-disk'),
   'snapshot-reads-later-values': store('snapshot', ['snapshot']),
-  'log-trimmed-behind-snapshot': store('move', ['catch-up'], 'kill,loss,slow-disk'),
+  'log-trimmed-behind-snapshot': {
+    ...store('move', ['catch-up'], 'kill,partition'),
+    tries: (seed) => snapshotDelayMsOf(seed) > 0,
+  },
   'holder-ignores-its-key': store('lock', ['lock']),
   'history-fills-quota': store('history,quota', ['liveness']),
   'kept-ttl-restarts': store('ttl', ['write']),

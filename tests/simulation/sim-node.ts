@@ -39,6 +39,7 @@ import { type ClockFault, Life } from './life.js';
 import { mutation } from './mutants.js';
 import type { Endpoint, Network } from './network.js';
 import { NodeServices } from './node-services.js';
+import { delaySnapshots } from './retention.js';
 import { Machine } from './sim-disk.js';
 import { valueDirectory } from './value-disk.js';
 import type { World } from './world.js';
@@ -49,6 +50,7 @@ export type NodeSettings = {
   readonly segmentBytes: number;
   readonly cacheBytes: number;
   readonly sessions?: StateMachineOptions['sessions'];
+  readonly snapshotDelayMs?: number;
   readonly changeBytes?: number;
   readonly upkeep?: Pick<StateMachineOptions, 'removals' | 'minHintsPerPass'>;
   /** If absent, all values stay in the LSM tree. */
@@ -254,6 +256,7 @@ export class SimNode {
       onFailure: onFatal,
       pending,
     });
+    delaySnapshots(store, clock, settings.snapshotDelayMs);
     this.parts.onStore?.(store, this);
     const apply = store.apply.bind(store);
     store.apply = (shardId, entries, done) => {

@@ -29,7 +29,7 @@ import { LeaderlessWatchers } from './leaderless-watchers.js';
 import { Life } from './life.js';
 import { Network } from './network.js';
 import { ReadIndexProbe } from './read-index-probe.js';
-import { retention, trimming } from './retention.js';
+import { retention, snapshotDelayMsOf, trimming } from './retention.js';
 import type { RunOptions, RunResult } from './run.js';
 import { ServingWatches } from './serving-watches.js';
 import { SimNode } from './sim-node.js';
@@ -132,6 +132,7 @@ class Simulation {
         ...trimming(world.pick([2000, 20_000, 200_000])),
         diskStallMs: world.pick([300, 2000]),
       },
+      snapshotDelayMs: snapshotDelayMsOf(world.seed),
       segmentBytes: world.pick([16 * 1024, 64 * 1024]),
       cacheBytes: world.pick([2000, 100_000]),
       // Under the first release's rules a full session table forgets clients, so it is tiny only if the level rises at

@@ -267,7 +267,7 @@ export class Host {
       options: this.options,
       maps: this.maps,
       groups: this.groups,
-      ...{ program, wal, diskSpace },
+      ...{ program, wal, diskSpace, nowMs },
       damaged: replicas.waiting,
       diskSpeed: disks.speed,
       startedAtMs: this.startedAtMs,

@@ -24,6 +24,10 @@ export type FollowerStatus = {
   readonly nextIndex: number;
   /** Whether the follower has responded recently. The leader of a quiescent shard sends nothing to respond to. */
   readonly isActive: boolean;
+  /** The time since its last snapshot advanced: in the transfer, the installation or the entries behind it. */
+  readonly snapshotProgressAgoMs?: number;
+  /** Why its last snapshot was refused or failed, if there was no progress since. */
+  readonly snapshotFailure?: string;
 };
 
 /** Details that a node reports only when the request names a single shard. */

@@ -10,6 +10,7 @@ test.serial(
     coverage: {
       'successful operations': (all) => sum(all, ({ operations }) => operations.ok) > 30_000,
       elections: (all) => sum(all, ({ elections }) => elections) > 340,
+      'entries read back from disk': (all) => sum(all, ({ entriesReadBack }) => entriesReadBack) > 0,
       snapshots: (all) => sum(all, ({ snapshots }) => snapshots) > 17,
       'rebuilt replicas': (all) => sum(all, ({ repairs }) => repairs) > 6,
       'nearly every kind of fault': (all) => missing(all, faultKinds) <= 3,

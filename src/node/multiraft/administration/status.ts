@@ -14,12 +14,17 @@ import {
 import type { Role } from '../../../raft/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
-import type { Group } from '../groups/group.js';
+import type { Group, SnapshotProgress } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { DamagedReplica } from '../replicas/open-groups.js';
 
-const shardDetail = ({ raft, replicaId, nodes }: Group): ShardDetail => {
+const snapshotStatus = (nowMs: number, { progressedMs, failure }: SnapshotProgress = {}) => ({
+  ...(progressedMs !== undefined && { snapshotProgressAgoMs: Math.round(nowMs - progressedMs) }),
+  ...(failure !== undefined && { snapshotFailure: failure }),
+});
+
+const shardDetail = ({ raft, replicaId, nodes, snapshotProgress }: Group, nowMs: number): ShardDetail => {
   const { votedFor, persistedIndex, configuration, transferringTo, role, progress } = raft.status;
   const { voters, outgoing, learners, learnersNext } = configuration;
   const others = role === 'leader' ? progress.filter((peer) => peer.replicaId !== replicaId) : [];
@@ -42,6 +47,7 @@ const shardDetail = ({ raft, replicaId, nodes }: Group): ShardDetail => {
       matchIndex: peer.matchIndex,
       nextIndex: peer.nextIndex,
       isActive: peer.recentlyActive,
+      ...snapshotStatus(nowMs, snapshotProgress.get(peer.replicaId)),
     })),
   };
 };
@@ -146,6 +152,7 @@ export type StatusParts = {
   readonly diskSpeed: ComparedDiskSpeed;
   readonly diskSpace: DiskSpaceMonitor | undefined;
   readonly startedAtMs: number;
+  readonly nowMs: number;
   readonly uptimeMs: number;
   readonly peers: readonly PeerStatus[];
   readonly latencies: NodeLatencies;
@@ -161,7 +168,7 @@ export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
   const silentNodes = new Set(parts.peers.filter(({ isSilent }) => isSilent).map(({ nodeId }) => nodeId));
   const groups = [...parts.groups].filter(isWanted).map((group) => {
     const status = shardStatus(group, silentNodes);
-    return only === undefined ? status : { ...status, detail: shardDetail(group) };
+    return only === undefined ? status : { ...status, detail: shardDetail(group, parts.nowMs) };
   });
   const shards = [...groups, ...[...parts.damaged].filter(isWanted).map(absentStatus)].map(
     (status): ShardStatus =>

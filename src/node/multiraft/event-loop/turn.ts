@@ -159,6 +159,7 @@ export class TurnLoop {
     const term = raft.isLeader ? raft.currentTerm : 0;
     if (term === group.leaderTerm) return;
     group.leaderTerm = term;
+    group.snapshotProgress.clear();
     const { logger, subscribers } = this.parts;
     if (term > 0) logger.info({ shardId, term }, 'became leader');
     else logger.info({ shardId, leader: group.leaderNode, term: raft.currentTerm }, 'no longer leader');

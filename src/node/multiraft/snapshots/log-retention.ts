@@ -128,6 +128,7 @@ export class LogRetention {
     const progressedMs = Math.max(beganMs, group.snapshotProgress.get(replicaId)?.progressedMs ?? beganMs);
     if (nowMs - retention.behindMs >= probationMs) {
       group.hasInterruptedRepair = false;
+      group.snapshotProgress.delete(replicaId);
       this.end(retention);
     } else if (retention.reader === undefined && needsDisk(retention)) {
       this.abandon(retention, "this node's disk is nearly full");

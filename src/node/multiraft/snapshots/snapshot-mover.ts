@@ -75,7 +75,7 @@ export class SnapshotMover {
   private readonly progress = new Set<() => SentSnapshot>();
   private sending = 0;
   /** When any transfer last made progress. */
-  private progressedMs = Number.NEGATIVE_INFINITY;
+  private progressedMs: number | undefined;
   private stopped = false;
   private sent = 0;
   private installed = 0;
@@ -186,7 +186,8 @@ export class SnapshotMover {
     group.sendingSnapshots.add(request.to);
     const isQueued = this.sending >= maxSending;
     // A transfer that waits for a slot advances as the running ones do.
-    if (isQueued) group.snapshotProgress.set(request.to, { progressedMs: this.progressedMs });
+    if (isQueued && this.progressedMs !== undefined)
+      group.snapshotProgress.set(request.to, { progressedMs: this.progressedMs });
     const retained = isQueued || group.isStoodInFor ? undefined : this.parts.retention.begin(group, request.to, node);
     if (retained === undefined) {
       // The Raft core will request the snapshot again, and by then fewer transfers may be running or another replica
@@ -210,7 +211,7 @@ export class SnapshotMover {
         this.sending--;
         if (!isRingraftError(error)) this.parts.groups.fail(error);
         this.parts.logger.warn({ ...fields, error: messageOf(error) }, 'a snapshot transfer failed');
-        group.noteSnapshotFailure(request.to, messageOf(error));
+        if (group.leaderTerm === request.term) group.noteSnapshotFailure(request.to, messageOf(error));
         // If only the last response was lost, the follower is installing the snapshot and needs the log behind it.
         this.parts.clock.after(500, () => report(retained.isSent));
       },

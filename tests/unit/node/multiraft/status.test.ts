@@ -36,7 +36,14 @@ function leading(id: ShardId, isQuiescent: boolean): Group {
   };
   const nodes = new Map([one, two, three, fresh].map((replica, at) => [replica, nodeId(`n${(at % 3) + 1}`)]));
   const raft = { status, isQuiescent, isLeader: true, configuration: status.configuration, lagOf: () => 0 };
-  return { shardId: id, replicaId: one, leaderNode: nodeId('n1'), nodes, raft } as never;
+  return {
+    shardId: id,
+    replicaId: one,
+    leaderNode: nodeId('n1'),
+    nodes,
+    snapshotProgress: new Map([[fresh, { progressedMs: 400, failure: 'no space' }]]),
+    raft,
+  } as never;
 }
 
 const parts = (count: number): StatusParts =>
@@ -47,6 +54,7 @@ const parts = (count: number): StatusParts =>
     damaged: [{ shardId: shardId(count + 1), replicaId: one, at: count, reason: 'torn' }],
     wal: { statistics: {}, isFull: false },
     startedAtMs: 5,
+    nowMs: 1000,
     uptimeMs: 1234,
     peers: [{ nodeId: nodeId('n2'), heardAgoMs: 7, isSilent: false }],
     program: { pid: 7, memory: { residentBytes: 2 ** 28, heapBytes: 2 ** 26 } },
@@ -82,7 +90,15 @@ test('the status of one shard is in detail: vote, configuration with its nodes, 
     followers: [
       { replicaId: two, state: 'replicate', matchIndex: 9, nextIndex: 10, isActive: true },
       { replicaId: three, state: 'replicate', matchIndex: 3, nextIndex: 4, isActive: false },
-      { replicaId: fresh, state: 'replicate', matchIndex: 1, nextIndex: 2, isActive: true },
+      {
+        replicaId: fresh,
+        state: 'replicate',
+        matchIndex: 1,
+        nextIndex: 2,
+        isActive: true,
+        snapshotProgressAgoMs: 600,
+        snapshotFailure: 'no space',
+      },
     ],
   });
   t.is(nodeStatus(parts(3), shardId(4)).shards[0]?.damage, 'torn');

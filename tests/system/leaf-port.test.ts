@@ -49,3 +49,19 @@ t.test('a client behind another leaf node reads more than flow control lets pass
   for await (const { key } of await bucket.history()) read.push(key);
   t.same(read.sort(), keys);
 });
+
+t.test('a refused leaf login makes the verdict degraded', async (t) => {
+  const refused = await readyCluster(t, {
+    ...{ nodes: 1, shards: 1, inProcess: true },
+    natsConfig: `leafnodes { ${leafListen}, authorization { user: leaf, password: right } }`,
+    settings: ({ leafAddress }) => ({
+      jetstreamDomain: 'store',
+      jetstreamLeafServers: [`nats://leaf:mistyped@${leafAddress}`],
+    }),
+  });
+  await refused.untilLogged('n1', 'JetStream consumers cannot be served');
+  const { code, stdout } = await refused.kvctl(['status', '--check']);
+  t.equal(code, 1);
+  t.match(stdout.toString(), /^Degraded: n1 serves no JetStream consumers\..*\nproblem: n1 cannot serve/s);
+  t.notMatch(stdout.toString(), 'mistyped');
+});

@@ -34,8 +34,15 @@ export const isLag = ({ type }: ReplicaReason): boolean =>
 export const isVoting = ({ role }: ShardStatus): boolean => role !== 'damaged' && role !== 'learner';
 
 /** Why the replica is neither a sound leader nor a voter that follows one. */
-export function roleReason({ shardId: shard, role, leaderNode, damage }: ShardStatus): ReplicaReason | undefined {
-  if (role === 'damaged' || damage !== null) return { type: 'damaged', shard };
+export function roleReason({
+  shardId: shard,
+  role,
+  leaderNode,
+  damage,
+  voters = [],
+}: ShardStatus): ReplicaReason | undefined {
+  // A damaged leader is about to give up its replica, unless it is the only voter.
+  if (role === 'damaged' || (damage !== null && voters.length > 1)) return { type: 'damaged', shard };
   if (role === 'learner') return { type: 'learner', shard };
   if (role === 'leader') return undefined;
   return role === 'follower' && leaderNode !== null ? undefined : { type: 'leaderUnknown', shard };

@@ -85,7 +85,7 @@ export type ShardStatus = {
   readonly outgoingVoters?: readonly VoterStatus[];
   /** The committed entries that a follower has not applied. Absent if it keeps up, and from older nodes. */
   readonly overdueEntries?: number;
-  /** A move or a split is creating or removing this replica, and no majority depends on it. Older nodes omit it. */
+  /** A move or a split is creating or removing this replica. Older nodes omit it. */
   readonly isInTransit?: true;
   readonly detail?: ShardDetail;
 };

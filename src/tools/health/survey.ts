@@ -2,7 +2,13 @@
 
 import { type Clock, isRingraftError, type NodeId, pause } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import { ClusterHealth, type NodeState, type ShardHealth, type SurveyedNode } from '../../protocol/health/index.js';
+import {
+  ClusterHealth,
+  type NodeState,
+  type ReplicaReason,
+  type ShardHealth,
+  type SurveyedNode,
+} from '../../protocol/health/index.js';
 import type { ShardStatus } from '../../protocol/wire/index.js';
 
 export type { NodeState, SurveyedNode };
@@ -43,9 +49,10 @@ export async function fetchHealth(client: RingraftClient, timeoutMs: number): Pr
   return new ClusterHealth(map, await survey(client, ids, timeoutMs));
 }
 
+const briefReasons: readonly ReplicaReason['type'][] = ['leaderUnknown', 'missing', 'cutOff'];
+
 const mayBeChanging = ({ state, excluded }: ShardHealth): boolean =>
-  state === 'noLeader' ||
-  (state === 'works' && excluded.some(({ reason }) => reason.type === 'leaderUnknown' || reason.type === 'missing'));
+  state === 'noLeader' || (state === 'works' && excluded.some(({ reason }) => briefReasons.includes(reason.type)));
 
 /**
  * Like `fetchHealth`, for a caller that does not poll. The reports disagree for a moment during a leader transfer or a

@@ -101,3 +101,9 @@ test('the cluster is ready with as many voters as configured', (t) => {
   const growing = judge([{ voters: votersOf('1') }, { role: 'learner' }, { role: 'learner' }], '123', { adding: 2 });
   t.is(summary(growing), 'margin 0, ready 123, may stop 23');
 });
+
+test('a damaged leader counts only if no other voter can replace it', (t) => {
+  const damage = 'a bad checksum';
+  t.is(summary(judge([{ damage, voters: votersOf('123') }, {}, {}])), 'margin 0, ready 23, may stop 1');
+  t.is(summary(judge([{ damage, voters: votersOf('1') }], '1')), 'margin 0, ready all, may stop 1');
+});

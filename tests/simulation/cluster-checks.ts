@@ -18,6 +18,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { type NodeId, type ReplicaId, type ShardId, systemShardId } from '../../src/base/index.js';
 import { applyChange, checkMap } from '../../src/node/cluster/map-changes.js';
 import { foundingRecords, historyOfRecords, mapOfRecords } from '../../src/node/cluster/map-records.js';
+import { stuckAfterFaultMs } from '../../src/node/cluster/move-watch.js';
 import { isMoving, movesInFlight } from '../../src/node/cluster/planning.js';
 import { isLeaderlessGroup } from '../../src/node/leaderless/index.js';
 import type { Host } from '../../src/node/multiraft/index.js';
@@ -30,6 +31,9 @@ import {
   generationOf,
   levelOf,
   type MapChange,
+  type MapShard,
+  movesOfShard,
+  type NodeCondition,
 } from '../../src/protocol/wire/index.js';
 import { type Configuration, type Entry, EntryType } from '../../src/raft/index.js';
 import type { Wal } from '../../src/storage/wal/index.js';
@@ -57,11 +61,14 @@ export class ClusterChecks {
   private readonly removed = new Set<string>();
   /** Nodes that run on an older copy of their disk. Their logs bring removed replicas back, and they discard voters. */
   readonly olderDisks = new Set<NodeId>();
+  /** When each shard's entry in the map last changed. */
+  private readonly changedMs = new Map<ShardId, number>();
   private configurations = 0;
   /** The maximum number of concurrent replica moves seen. */
   mostMoves = 0;
 
   constructor(
+    private readonly nowMs: () => number,
     private readonly checks: Checks,
     private readonly onChange: (change: MapChange, map: ClusterMap) => void,
     private readonly levelLimit: LevelLimit,
@@ -163,15 +170,24 @@ export class ClusterChecks {
     }
     const moves = movesInFlight(map);
     this.mostMoves = Math.max(this.mostMoves, moves);
+    for (const { id, epoch } of allShards(map)) if (epoch === map.epoch) this.changedMs.set(id, this.nowMs());
     if (kind !== 'moveBegan' || summary.endsWith('by order')) return;
-    const movingIn = (some: ClusterMap): readonly ShardId[] =>
-      allShards(some)
-        .filter(isMoving)
-        .map(({ id }) => id);
-    const [was, is] = [movingIn(before), movingIn(map)];
-    // A single shard may exceed the limit on its own, and a move in progress may be redirected.
-    if (moves <= map.settings.maxMoves || is.length === 1 || is.every((id) => was.includes(id))) return;
-    throw new Violation('moves', `${moves} replicas are on their way, ${map.settings.maxMoves} may be: ${summary}`);
+    const was = new Set(allShards(before).flatMap((shard) => (isMoving(shard) ? [shard.id] : [])));
+    // The map does not show which moves are stuck, but a recent one cannot be. A manager's clock may run fast.
+    const isRecent = ({ id }: MapShard): boolean =>
+      this.nowMs() - (this.changedMs.get(id) ?? 0) < 0.8 * stuckAfterFaultMs;
+    const recent = allShards(map).filter(isMoving).filter(isRecent);
+    const leaves = ({ leaving }: MapShard, ...conditions: NodeCondition[]): boolean =>
+      map.nodes.some(({ id, condition }) => leaving.includes(id) && conditions.includes(condition));
+    // A move in progress may be redirected, and a single shard may exceed the limit on its own.
+    const begun = recent.filter(({ id }) => !was.has(id));
+    if (begun.length === 0) return;
+    // Repairs count only each other. A move off a draining node is one if that node is unreachable.
+    const mayBeRepairs = begun.some((shard) => leaves(shard, 'down', 'draining'));
+    const counted = mayBeRepairs ? recent.filter((shard) => leaves(shard, 'down')) : recent;
+    const count = counted.reduce((sum, shard) => sum + movesOfShard(shard), 0);
+    if (count <= map.settings.maxMoves || counted.length === 1) return;
+    throw new Violation('moves', `${count} replicas are on their way, ${map.settings.maxMoves} may be: ${summary}`);
   }
 
   observe(node: string, host: Host): void {

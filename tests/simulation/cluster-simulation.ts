@@ -14,6 +14,7 @@ import { drawClusterFaults } from './cluster-faults.js';
 import { ClusterOrders } from './cluster-orders.js';
 import { drawNodeSettings } from './cluster-settings.js';
 import { clusterKinds, type Fault, type FaultKind, faultKinds } from './faults.js';
+import { FullNode } from './full-node.js';
 import { Injection } from './injection.js';
 import { drawBuckets, wishesOf } from './leaderless-buckets.js';
 import { LeaderlessLoad } from './leaderless-load.js';
@@ -56,6 +57,7 @@ class ClusterSimulation {
   private readonly injection: Injection;
   private readonly faults: readonly Fault[];
   private readonly faultsEndMs: number;
+  private readonly fullNode: FullNode | undefined;
   private elections = 0;
   private stamp = 0;
   private isOver = false;
@@ -151,6 +153,11 @@ class ClusterSimulation {
     });
     const drawn = company === undefined ? others : withSplits(world, others, plan);
     this.faults = options.faults ?? drawn;
+    const lastSpare = cluster.spares.at(-1);
+    if (seed % 4 === 3 && buckets.length === 0 && kinds.includes('full-disk') && lastSpare !== undefined) {
+      this.fullNode = new FullNode(cluster, lastSpare);
+      world.at(this.faultsEndMs / 4, () => this.fullNode?.join());
+    }
     world.vary(options.variant);
     if (this.faults.some(({ kind }) => kind === 'update')) {
       // All nodes start with the old version, or all except the first few.
@@ -321,6 +328,11 @@ class ClusterSimulation {
     await this.until(isIdle, endMs, 'clients are answered');
     this.orders.makeSpace();
     this.splitLoad?.watches?.stopWriting();
+    const { fullNode } = this;
+    if (fullNode !== undefined) {
+      await this.until(() => fullNode.isBypassed, endMs, 'all replicas are on nodes with free space');
+      fullNode.freeSpace();
+    }
     await this.until(() => cluster.whatIsLeft() === undefined, endMs, 'the cluster comes to rest');
     await this.splitLoad?.judge();
     let readsLeft = this.workloads.length;

@@ -66,7 +66,65 @@ test(
   }),
 );
 
-test('a fallback node that dies while it removes its leaderless replica finishes that at its next start', async (t) => {
+const hasData = (node: SimNode): boolean => node.machine.engine.dump().some(([key]) => key.includes('data-'));
+
+/** Restarts a node that has data to delete, on a slow engine. It must serve before that data is gone. */
+async function restartWithLeftovers(s: Scenario, node: SimNode): Promise<void> {
+  node.crash(false);
+  node.machine.weather.engineMs = 300;
+  node.start();
+  await s.until(() => node.isServing && hasData(node), 10_000, 'the node serves before it has deleted the data');
+}
+
+for (const sequel of ['dies again', 'gets the shard back', 'gets a half of the shard'] as const) {
+  test(
+    `a node serves while it finishes an interrupted removal, and ${sequel} meanwhile`,
+    movedAway(async (s, { shard, from, to }) => {
+      const node = s.node(from);
+      const position = systemKey(shard, SystemKind.Position);
+      s.order({ op: 'move', shard, from, to });
+      await s.until(() => !node.machine.engine.dump().some(([key]) => key.equals(position)), 20_000, 'the removal');
+      await restartWithLeftovers(s, node);
+      if (sequel === 'dies again') await restartWithLeftovers(s, node);
+      else if (sequel === 'gets the shard back') await s.ask({ op: 'move', shard, from: to, to: from });
+      else {
+        node.machine.weather.engineMs = 2000;
+        await s.ask({ op: 'split', shard, at: 2 ** 31 });
+        await s.until(() => s.map.shards.every(({ isSplitting }) => !isSplitting), 20_000, 'the split');
+        s.order({ op: 'move', shard: shard + 1, from: to, to: from });
+      }
+      await s.run(1000);
+      node.machine.weather.engineMs = 0;
+    }),
+  );
+}
+
+test(
+  'a node serves while it deletes a snapshot that it was receiving when it died',
+  clusterScenario(
+    { founders: 3, spares: 1, shards: 1, limits: { retainedLogBytes: 0, trimEveryBytes: 1000 }, seeds: [1] },
+    async (t, s) => {
+      await s.begin();
+      await s.fill(60, 30_000);
+      await s.run(3000);
+      const node = s.node('n4');
+      node.start();
+      await s.rest('n4 has joined', 20_000, () => s.map.nodes.length === 4);
+      s.cluster.wasShardMoved = true;
+      s.order({ op: 'move', shard: 1, from: 'n1', to: 'n4' });
+      await s.until(() => hasData(node), 20_000, 'a part of the snapshot is stored');
+      s.cluster.network.watch = ({ lane }) => lane !== 'snapshot';
+      await restartWithLeftovers(s, node);
+      node.machine.weather.engineMs = 0;
+      await s.until(() => !hasData(node), 10_000, 'the part is deleted');
+      s.cluster.network.watch = () => true;
+      await s.rest('the shard has moved');
+      t.true(hasData(node));
+    },
+  ),
+);
+
+test('a fallback node that dies while it removes its leaderless replica finishes that after its next start', async (t) => {
   const bench = await LeaderlessBench.begin({ nodes: 4 });
   const shard = bench.map.shards.find((each) => bench.isOn(each, 'k')) as MapShard;
   const guest = bench.nodes.find(({ id }) => shard.replicas.every(({ nodeId }) => nodeId !== id)) as SimNode;
@@ -78,10 +136,14 @@ test('a fallback node that dies while it removes its leaderless replica finishes
   await bench.put(guest, 'k', 'v');
   await bench.until(() => has(position), 10_000);
   for (const from of bench.nodes) for (const to of bench.nodes) bench.network.mend(from.id, to.id);
+  guest.machine.weather.engineMs = 300;
   await bench.until(() => !has(position), 20_000);
   guest.crash(false);
   t.true(has(data), 'the position goes before the data');
   guest.start();
+  await bench.until(() => guest.isServing, 10_000);
+  t.true(has(data), 'it serves first');
+  guest.machine.weather.engineMs = 0;
   await bench.run(5000);
   t.deepEqual([has(data), has(systemKey(shard.id, SystemKind.Installing))], [false, false]);
   t.is(await bench.get(guest, 'k'), 'v');

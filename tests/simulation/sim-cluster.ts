@@ -117,10 +117,15 @@ export class SimCluster {
       trace('map', `${change.epoch} ${change.kind}: ${change.summary}`);
       this.onChange(change, map);
     };
-    this.truth = new ClusterChecks(this.checks, onChange, (id) => {
-      const { highestLevel, machine } = this.node(id);
-      return Math.min(highestLevel, machine.markedLevel);
-    });
+    this.truth = new ClusterChecks(
+      () => world.nowMs,
+      this.checks,
+      onChange,
+      (id) => {
+        const { highestLevel, machine } = this.node(id);
+        return Math.min(highestLevel, machine.markedLevel);
+      },
+    );
     const ids = Array.from({ length: options.founders + options.spares }, (_, at) =>
       nodeId(`${options.letter ?? 'n'}${at + 1}`),
     );

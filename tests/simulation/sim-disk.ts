@@ -123,10 +123,14 @@ export class Machine {
   }
 
   /** The disk space as reported to the node. */
+  /** Only the node's reserve is free, so it counts as full although its writes succeed. Healing faults does not end this. */
+  isDownToReserve = false;
+
   get space(): DiskSpace {
     const { isFull, leftBytes } = this.weather;
     const leftOfFull = Number.isFinite(leftBytes) ? leftBytes : 0;
-    return { sizeBytes: diskBytes, freeBytes: isFull ? leftOfFull : diskBytes };
+    const freeBytes = this.isDownToReserve ? diskBytes / 8 : diskBytes;
+    return { sizeBytes: diskBytes, freeBytes: isFull ? leftOfFull : freeBytes };
   }
 
   /** `identity.json`, which is replaced atomically. */

@@ -31,8 +31,14 @@ export async function fetchMapHistory(
 }
 
 /** Runs an admin command, and returns the epoch of the map that contains the change. */
-export async function order(client: RingraftClient, request: ManagerRequest, timeoutMs: number): Promise<number> {
+export async function order(
+  client: RingraftClient,
+  request: ManagerRequest,
+  timeoutMs: number,
+  onWarning?: (warning: string) => void,
+): Promise<number> {
   const answer = await client.manage(request, timeoutMs);
+  if ('warning' in answer) onWarning?.(answer.warning);
   if ('done' in answer) return answer.epoch;
   throw unexpected();
 }

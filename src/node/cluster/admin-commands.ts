@@ -183,7 +183,12 @@ export function setNode(map: ClusterMap, order: Extract<ManagerRequest, { op: 's
   };
 }
 
-export function move(map: ClusterMap, order: Extract<ManagerRequest, { op: 'move' }>): ChangeDraft | undefined {
+/** A shard that is moving can be redirected only if its move `isStuck`. */
+export function move(
+  map: ClusterMap,
+  order: Extract<ManagerRequest, { op: 'move' }>,
+  isStuck = false,
+): ChangeDraft | undefined {
   const shard = shardOf(map, order.shard);
   const [from, to] = [nodeOf(map, order.from), nodeOf(map, order.to)];
   const homes = replicaNodesOf(shard);
@@ -192,7 +197,7 @@ export function move(map: ClusterMap, order: Extract<ManagerRequest, { op: 'move
     throw bad(`shard ${shard.id} has no replica on ${from.id}; it is on ${homes.join(', ')}`);
   if (homes.includes(to.id)) throw bad(`shard ${shard.id} has a replica on ${to.id} already`);
   if (to.condition !== 'up') throw bad(`${to.id} is ${to.condition}`);
-  if (isMoving(shard)) throw new RingraftError('BUSY', `shard ${shard.id} is being moved already`);
+  if (isMoving(shard) && !isStuck) throw new RingraftError('BUSY', `shard ${shard.id} is being moved already`);
   if (splittingShards(map).has(shard.id)) throw new RingraftError('BUSY', `shard ${shard.id} is being split`);
   const moved = redirected(
     shard,

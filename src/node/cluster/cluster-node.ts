@@ -243,7 +243,7 @@ export class ClusterNode {
     const { host, detector, follower, manager } = this;
     host.onReports = (reports) => this.report(reports);
     host.onMap = (map) => this.onMap(map);
-    host.statusSources.push(manager.backups, this.strays);
+    host.statusSources.push(manager, manager.backups, this.strays);
     host.hasStrays = () => this.strays.hasServingStrays;
     detector.onMapEpoch((epoch, from) => follower.heardOf(epoch, from));
     detector.start(host.maps.current.nodes.map(({ id }) => id));
@@ -324,6 +324,7 @@ export class ClusterNode {
     const own = map.nodes.find(({ id }) => id === options.nodeId);
     const groups = [...host.replicas()];
     const diskRoom = this.parts.diskSpace?.state;
+    const diskSpareBytes = this.parts.diskSpace?.spareBytes;
     const differingShards = groups.filter(({ difference }) => difference !== undefined).length;
     this.detector.setFacts({
       version: options.version,
@@ -334,6 +335,7 @@ export class ClusterNode {
       diskFreeBytes: this.usage.freeBytes,
       diskUsedBytes: this.usage.usedBytes,
       ...(diskRoom === undefined || diskRoom === 'roomy' ? {} : { diskRoom }),
+      ...(diskSpareBytes === undefined ? {} : { diskSpareBytes }),
       ...(host.leaderlessCopies === 0 ? {} : { leaderlessCopies: host.leaderlessCopies }),
       ...(differingShards === 0 ? {} : { differingShards }),
       mapEpoch: map.epoch,

@@ -2,7 +2,7 @@
  * Reports this node's load to the manager. It has no timer of its own.
  *
  * Invariants:
- * 1. An idle node sends nothing and does not query its engine, unless the manager needs shard sizes.
+ * 1. An idle node sends only shard sizes, for placement and splits: once a minute, and after the map has changed.
  * 2. Nothing is sent below the feature level at which every manager understands the report.
  */
 import { type Clock, type ShardId, supports } from '../../base/index.js';
@@ -37,9 +37,6 @@ export type LoadReporterParts = {
   readonly send: (report: LoadReport) => boolean;
 };
 
-/** Automatic splitting needs sizes even from idle nodes, since a shard without traffic can still be too large. */
-const needsSizes = ({ settings }: ClusterMap): boolean => settings.autoSplit === true;
-
 const isBusy = ({ periodMs, operations, processorMs }: LoadReport): boolean =>
   operations >= (minReportedPerSecond * periodMs) / 1000 || processorMs >= minReportedProcessorShare * periodMs;
 
@@ -47,6 +44,7 @@ export class LoadReporter {
   private lookedMs: number;
   private processorMs: number;
   private measuredMs = Number.NEGATIVE_INFINITY;
+  private measuredEpoch = 0;
   /** Sizes that are measured but not yet reported. */
   private sizes: ShardSize[] = [];
   private measuredShards = 0;
@@ -66,8 +64,9 @@ export class LoadReporter {
     const map = this.parts.map();
     if (!supports(levelOf(map), 'loadReports')) return;
     const isIdle = !isBusy(report);
-    if (!isIdle || (needsSizes(map) && report.sizes.length > 0)) this.send(report);
-    if (isIdle && !(needsSizes(map) && nowMs - this.measuredMs >= idleSizesEveryMs)) return;
+    if (!isIdle || report.sizes.length > 0) this.send(report);
+    if (isIdle && map.epoch === this.measuredEpoch && nowMs - this.measuredMs < idleSizesEveryMs) return;
+    this.measuredEpoch = map.epoch;
     this.measuredMs = nowMs;
     this.measuring ??= this.measure(map).finally(() => {
       this.measuring = undefined;

@@ -33,6 +33,7 @@ import {
   type MapChange,
   managerSubject,
   mapChangeSubject,
+  type NodeStatus,
   reservedForMembers,
   slowDiskWords,
 } from '../../protocol/wire/index.js';
@@ -48,8 +49,10 @@ import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js
 import type { ChangeDraft } from './map-keeper.js';
 import { mapOverflow } from './map-size.js';
 import type { NodeWatch } from './node-watch.js';
+import { placementView } from './placement-view.js';
 import { holdsNothing } from './planning.js';
 import { checkNoMirror, split } from './splits.js';
+import { StatusRequests } from './status-requests.js';
 import { clusterView } from './views.js';
 
 const lookEveryMs = 100;
@@ -77,6 +80,7 @@ export type ManagerServerParts = {
 
 export class ManagerServer {
   readonly backups: BackupRecord;
+  private readonly statuses: StatusRequests;
   private manager: Manager | undefined;
   private levels: FeatureLevels | undefined;
   /** The term in which the manager is running or starting, or 0 if it is neither. */
@@ -87,6 +91,7 @@ export class ManagerServer {
 
   constructor(private readonly parts: ManagerServerParts) {
     this.backups = new BackupRecord(parts);
+    this.statuses = new StatusRequests(parts, (status) => this.manager?.moves.takeStatus(status));
   }
 
   start(): void {
@@ -104,6 +109,12 @@ export class ManagerServer {
     this.end();
   }
 
+  get status(): Pick<NodeStatus, 'placement'> {
+    if (this.manager === undefined) return {};
+    const { problems, warnings } = placementView(this.manager, this.parts.watch);
+    return problems.length + warnings.length === 0 ? {} : { placement: { problems, warnings } };
+  }
+
   /** Starts or stops the manager to follow the leadership of the system shard. */
   private look(): void {
     const { leaderTerm } = this.parts.host.system;
@@ -116,6 +127,7 @@ export class ManagerServer {
   private end(): void {
     this.manager?.stop();
     this.manager = undefined;
+    this.statuses.close();
     this.levels?.stop();
     this.levels = undefined;
     this.subscription?.unsubscribe();
@@ -134,7 +146,10 @@ export class ManagerServer {
         onChange,
         ownMap: () => host.maps.current,
       };
-      const manager = await Manager.begin({ clock, logger, watch, bus, onFatal }, keeping, () => this.mayFound(term));
+      const requestStatus = (node: NodeId, shardId: ShardId): void => this.statuses.request(node, shardId);
+      const manager = await Manager.begin({ clock, logger, watch, bus, onFatal, requestStatus }, keeping, () =>
+        this.mayFound(term),
+      );
       if (this.stopped || this.term !== term) {
         manager.stop();
         return;
@@ -253,8 +268,8 @@ export class ManagerServer {
   }
 
   private view(manager: Manager): ClusterView {
-    const { nodeId, watch, clock, directoryLevel, host } = this.parts;
-    const view = clusterView(manager, nodeId, watch, clock);
+    const { nodeId, watch, directoryLevel, host } = this.parts;
+    const view = clusterView(manager, nodeId, watch);
     const { levels } = this;
     const problems = [...view.problems, ...host.slowDisks.map((disk) => slowDiskWords(disk.nodeId, disk))];
     if (levels === undefined) return { ...view, problems };
@@ -306,12 +321,12 @@ export class ManagerServer {
     };
     // A command that is refused or changes nothing does not remove the shard from the manager's rebalancing plan.
     const ofShard = (shard: number, draft: ChangeDraft | undefined): ChangeDraft | undefined => {
-      if (draft !== undefined) manager.forgetPlanOf(shard as ShardId);
+      if (draft !== undefined) manager.queue.forget(manager.map, shard as ShardId);
       return draft;
     };
     switch (request.op) {
       case 'report':
-        manager.takeReports(request.shards);
+        manager.takeReports(request.shards, manager.map.nodes.find(({ id }) => id === request.node)?.id);
         return { done: true, epoch: manager.map.epoch };
       case 'load':
         manager.loads.take(request.node as NodeId, request);
@@ -354,8 +369,19 @@ export class ManagerServer {
       case 'setNode':
         await this.untilSupported(manager, orders.featureOfCommand(request));
         return change((map) => orders.setNode(map, request));
-      case 'move':
-        return change((map) => ofShard(request.shard, orders.move(map, request)));
+      case 'move': {
+        const { targets, moves } = manager;
+        const [shardId, to] = [request.shard as ShardId, request.to as NodeId];
+        let warning: string | undefined;
+        const answer = await change((map) => {
+          const draft = orders.move(map, request, moves.stuck.has(shardId));
+          // Sizes are estimates and gossip is late, so the administrator has the last word.
+          if (draft !== undefined && !targets.hasSpaceFor(to, shardId))
+            warning = `${targets.describeLack(to)}. The move is withdrawn if it gets stuck`;
+          return ofShard(shardId, draft);
+        });
+        return warning === undefined ? answer : { ...answer, warning };
+      }
       case 'cancelMove':
         return change((map) =>
           ofShard(request.shard, orders.cancelMove(map, request.shard, manager.reports.get(request.shard as ShardId))),

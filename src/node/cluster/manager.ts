@@ -5,9 +5,7 @@
  *
  * Invariants:
  * 1. Every change goes through one `MapKeeper`, in the term in which the map was read.
- * 2. No move starts if that would put more than `settings.maxMoves` replicas in flight, unless an administrator
- *    requests it or it is the only move.
- * 3. A node stays listed as leaving until the shard's leader has reported a committed configuration without it.
+ * 2. A node stays listed as leaving until the shard's leader has reported a committed configuration without it.
  */
 import {
   type Clock,
@@ -24,7 +22,6 @@ import {
   type ClusterMap,
   type MapNode,
   type MapShard,
-  movesOfShard,
   type ShardReport,
   splittingShards,
 } from '../../protocol/wire/index.js';
@@ -33,19 +30,11 @@ import { followsLoad, leadersToSpreadBesideLoad } from './leader-choice.js';
 import { LeadersByLoad } from './leaders-by-load.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperParts, shardsPerChange } from './map-keeper.js';
 import { mapOverflow } from './map-size.js';
+import { MoveQueue } from './move-queue.js';
+import { MoveTargets } from './move-targets.js';
+import { MoveWatch, type MoveWatchParts } from './move-watch.js';
 import type { NodeWatch } from './node-watch.js';
-import {
-  holdsNothing,
-  inPlace,
-  isMoving,
-  isStranded,
-  movesInFlight,
-  type PlannedShard,
-  plannedShards,
-  receivers,
-  redirected,
-  replicaNodesOf,
-} from './planning.js';
+import { holdsNothing, inPlace, isMoving, replicaNodesOf } from './planning.js';
 import { ShardLoads } from './shard-loads.js';
 import { AutoSplits, growthSplits, splitsDone } from './splits.js';
 
@@ -58,21 +47,19 @@ export type ManagerParts = {
   readonly logger: Logger;
   readonly watch: NodeWatch;
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
+  readonly requestStatus: MoveWatchParts['requestStatus'];
   /** Called for an error that no later term can repair. The node must stop. */
   readonly onFatal: (error: unknown) => void;
 };
 
 export class Manager {
   readonly reports = new Map<ShardId, ShardReport>();
-  readonly moveBeganMs = new Map<ShardId, number>();
+  readonly moves: MoveWatch;
+  readonly targets: MoveTargets;
+  readonly queue: MoveQueue;
   readonly loads: ShardLoads;
   private readonly autoSplits = new AutoSplits({ ofShard: (shardId) => this.loads.ofShard(shardId) });
   private readonly leadersByLoad: LeadersByLoad;
-  private planned: PlannedShard[] = [];
-  /** The inputs of the current plan. The manager plans again when they change. */
-  private plannedFor = '';
-  /** The plan skipped shards that were moving when it was made, or part of it was discarded. */
-  private isPlanPartial = false;
   private leadersSpreadFor = '';
   private timer: Timer | undefined;
   private isStepping = false;
@@ -85,6 +72,9 @@ export class Manager {
     readonly keeper: MapKeeper,
   ) {
     this.loads = new ShardLoads(parts.clock, () => keeper.current);
+    this.moves = new MoveWatch(parts, () => keeper.current);
+    this.targets = new MoveTargets({ ...parts, shardBytes: (shardId) => this.loads.estimatedBytes(shardId) });
+    this.queue = new MoveQueue({ ...parts, moves: this.moves, targets: this.targets });
     this.leadersByLoad = new LeadersByLoad({ ...parts, loads: this.loads });
   }
 
@@ -95,8 +85,6 @@ export class Manager {
     mayFound: () => Promise<ClusterMap | undefined>,
   ): Promise<Manager> {
     const manager = new Manager(parts, await MapKeeper.open(keeping, mayFound));
-    const nowMs = parts.clock.nowMs();
-    for (const { id } of allShards(manager.map).filter(isMoving)) manager.moveBeganMs.set(id, nowMs);
     manager.schedule();
     return manager;
   }
@@ -107,7 +95,7 @@ export class Manager {
 
   /** The number of planned shard moves that have not started yet. */
   get waitingMoves(): number {
-    return this.planned.length;
+    return this.queue.length;
   }
 
   stop(): void {
@@ -139,7 +127,7 @@ export class Manager {
   }
 
   private get isIdle(): boolean {
-    return this.planned.length === 0 && movesInFlight(this.map) === 0 && splittingShards(this.map).size === 0;
+    return this.queue.isIdle(this.map);
   }
 
   private failed(error: unknown): void {
@@ -148,18 +136,21 @@ export class Manager {
       return;
     }
     // Plan again: moves that were taken from the plan may not have started.
-    this.plannedFor = '';
+    this.queue.discardPlan();
     // After NOT_LEADER, `ManagerServer` stops this manager. Any other error is transient.
     if (error.code !== 'NOT_LEADER')
       this.parts.logger.warn({ error: messageOf(error) }, 'a step of the manager failed');
   }
 
-  takeReports(reports: readonly ShardReport[]): void {
+  takeReports(reports: readonly ShardReport[], leader?: NodeId): void {
     const shards = new Set(allShards(this.map).map(({ id }) => id));
     for (const report of reports) {
       if (!shards.has(report.shardId)) continue;
       const known = this.reports.get(report.shardId);
-      if (known === undefined || report.term >= known.term) this.reports.set(report.shardId, report);
+      if (known !== undefined && report.term < known.term) continue;
+      this.reports.set(report.shardId, report);
+      this.moves.takeReport(report, leader);
+      for (const node of report.missing) this.targets.noteArriving(report.shardId, node);
     }
     if (reports.some(({ phase }) => phase === 'settled')) this.wake();
   }
@@ -171,7 +162,6 @@ export class Manager {
     await this.keeper.change((map) => this.movesDone(map));
     await this.keeper.change((map) => this.nodeDrained(map));
     if (this.mayHaveSplits) await this.splitShards();
-    this.plan();
     await this.keeper.change((map) => this.movesBegin(map));
     await this.keeper.change((map) => this.leadersMove(map));
     if (!this.isIdle) this.leadersByLoad.forget();
@@ -225,7 +215,7 @@ export class Manager {
         shard.leaving.length > 0 ? `off ${shard.leaving.join(', ')}` : `on ${replicaNodesOf(shard).join(', ')}`;
       summary.push(`shard ${shard.id} ${where}`);
       this.reports.delete(shard.id);
-      this.moveBeganMs.delete(shard.id);
+      for (const node of replicaNodesOf(shard)) this.targets.noteArrived(shard.id, node);
       if (done.length === shardsPerChange) break;
     }
     return done.length === 0 ? undefined : { kind: 'moveDone', summary: summary.join('; '), shards: done };
@@ -252,82 +242,19 @@ export class Manager {
     };
   }
 
-  /**
-   * Plans again if the nodes or settings changed since the last plan, or if that plan was incomplete and nothing is
-   * moving any more.
-   */
-  private plan(): void {
-    const { map } = this;
-    const up = new Set(receivers(map).map(({ id }) => id));
-    const isLeftOver =
-      this.isIdle && up.size >= map.replication && allShards(map).some((shard) => isStranded(shard, up));
-    if (isLeftOver || (this.isIdle && this.isPlanPartial)) this.plannedFor = '';
-    const { rebalance } = map.settings;
-    const key = JSON.stringify([rebalance, map.replication, map.shards.length, map.nodes]);
-    if (key === this.plannedFor) return;
-    this.plannedFor = key;
-    this.planned = [...plannedShards(map)];
-    this.isPlanPartial = movesInFlight(map) > 0;
-    this.leadersSpreadFor = '';
-    if (this.planned.length > 0) this.parts.logger.info({ shards: this.planned.length }, 'planned to move replicas');
-  }
-
-  /**
-   * Drops a shard from the plan after an administrator moved it or cancelled a move, so that the plan does not undo
-   * that. A shard that still needs a different number of replicas is planned again.
-   */
-  forgetPlanOf(shardId: ShardId): void {
-    const { map } = this;
-    if (allShards(map).some(({ id, replicas }) => id === shardId && replicas.length !== map.replication))
-      this.isPlanPartial = true;
-    this.planned = this.planned.filter((planned) => planned.shardId !== shardId);
-  }
-
   private movesBegin(map: ClusterMap): ChangeDraft | undefined {
-    let inFlight = movesInFlight(map);
-    const shards: MapShard[] = [];
-    const summary: string[] = [];
-    const waiting: PlannedShard[] = [];
-    const byId = new Map(allShards(map).map((shard) => [shard.id, shard]));
-    const up = new Set(receivers(map).map(({ id }) => id));
-    const splitting = splittingShards(map);
-    const isInFlight = ({ shardId }: PlannedShard): boolean => {
-      const shard = byId.get(shardId);
-      return shard !== undefined && isMoving(shard);
-    };
-    for (const planned of [...this.planned].sort((a, b) => Number(isInFlight(b)) - Number(isInFlight(a)))) {
-      const { shardId, homes } = planned;
-      const shard = byId.get(shardId);
-      const isOutdated = splitting.has(shardId) || homes.length !== map.replication;
-      if (shard === undefined || isOutdated || !isStillRight(shard, homes, up)) {
-        this.isPlanPartial = true;
-        continue;
-      }
-      const moved = redirected(shard, homes);
-      const more = movesOfShard(moved) - movesOfShard(shard);
-      // Redirecting a move that is in flight never waits, because other moves may be waiting for it. A shard that moves
-      // alone may exceed `maxMoves`.
-      const fits = isMoving(shard) || inFlight === 0 || inFlight + more <= map.settings.maxMoves;
-      const isInTurn = isMoving(shard) || waiting.length === 0;
-      if (!fits || !isInTurn || shards.length === shardsPerChange) {
-        waiting.push(planned);
-        continue;
-      }
-      inFlight += more;
-      shards.push(moved);
-      summary.push(summaryOf(shard, homes));
-      this.reports.delete(shardId);
-      this.moveBeganMs.set(shardId, this.parts.clock.nowMs());
-    }
-    this.planned = waiting;
-    return shards.length === 0 ? undefined : { kind: 'moveBegan', summary: summary.join('; '), shards };
+    this.moves.check();
+    this.queue.plan(map);
+    const draft = this.queue.begin(map);
+    for (const { id } of draft?.shards ?? []) this.reports.delete(id);
+    return draft;
   }
 
   /** Rebalances the leaders over the nodes once nothing is moving. */
   private leadersMove(map: ClusterMap): ChangeDraft | undefined {
     if (!this.isIdle) return undefined;
     const { leaderZones, leaderRegions } = map.settings;
-    const key = JSON.stringify([this.plannedFor, leaderZones, leaderRegions, followsLoad(map)]);
+    const key = JSON.stringify([this.queue.revision, leaderZones, leaderRegions, followsLoad(map)]);
     if (key === this.leadersSpreadFor) return undefined;
     const shards = leadersToSpreadBesideLoad(map);
     if (shards.length <= shardsPerChange) this.leadersSpreadFor = key;
@@ -346,14 +273,3 @@ const identitiesDrawn = (map: ClusterMap): ChangeDraft | undefined =>
   lacksIdentities(map)
     ? { kind: 'settingsChanged', summary: 'the cluster and its buckets have identities' }
     : undefined;
-
-/** Whether a planned move is still valid. The map may have changed since the plan was made. */
-const isStillRight = (shard: MapShard, homes: readonly NodeId[], up: ReadonlySet<NodeId>): boolean =>
-  homes.every((node) => up.has(node)) && (!isMoving(shard) || isStranded(shard, up));
-
-function summaryOf(shard: MapShard, homes: readonly NodeId[]): string {
-  const before = replicaNodesOf(shard);
-  const sources = before.filter((node) => !homes.includes(node));
-  const targets = homes.filter((node) => !before.includes(node));
-  return `shard ${shard.id}: ${sources.join(', ') || '(new)'} -> ${targets.join(', ') || '(dropped)'}`;
-}

@@ -5,7 +5,17 @@
  * the shard's leader reports that the new replicas are in place.
  */
 import { type NodeId, type ShardId, systemShardId } from '../../base/index.js';
-import { isBeyondZones, type PlacedShard, planPlacement, Spread, spreadLeaders } from '../../protocol/ring/index.js';
+import {
+  type FreeSpace,
+  isBeyondZones,
+  type PlacedShard,
+  type PlacementPlan,
+  planPlacement,
+  SpaceBudget,
+  Spread,
+  spreadLeaders,
+  unlimitedSpace,
+} from '../../protocol/ring/index.js';
 import {
   allShards,
   type ClusterMap,
@@ -18,7 +28,22 @@ import {
 export { isMoving };
 
 /** A shard and the nodes that should hold its replicas. */
-export type PlannedShard = { readonly shardId: ShardId; readonly homes: readonly NodeId[] };
+export type PlannedShard = {
+  readonly shardId: ShardId;
+  readonly homes: readonly NodeId[];
+  /** If this replaces a stuck move, the epoch of that move. */
+  readonly withdrawnEpoch?: number;
+};
+
+export type MovePlan = Pick<PlacementPlan, 'withheld' | 'unplaced'> & { readonly planned: readonly PlannedShard[] };
+
+export type PlanningLimits = {
+  readonly space: FreeSpace;
+  /** More space, for the shards that need a replica and find none in `space`. */
+  readonly lastResort: FreeSpace;
+  /** The shards whose stuck moves should be withdrawn, each with the nodes that it would then be on. */
+  readonly fallbacks: ReadonlyMap<ShardId, readonly NodeId[]>;
+};
 
 export const replicaNodesOf = (shard: MapShard): readonly NodeId[] => shard.replicas.map(({ nodeId }) => nodeId);
 
@@ -37,20 +62,51 @@ const placed = (shard: MapShard): PlacedShard => ({
   replicas: replicaNodesOf(shard),
 });
 
+/** Plans as if the stuck moves had never begun. One that has no alternative stays, and goes on when it can. */
+export function planMoves(map: ClusterMap, { space, lastResort, fallbacks }: PlanningLimits): MovePlan {
+  const undone = (shard: MapShard): MapShard => {
+    const fallback = fallbacks.get(shard.id);
+    return fallback === undefined ? shard : inPlace(redirected(shard, fallback));
+  };
+  const plan = planWithin({ ...map, system: undone(map.system), shards: map.shards.map(undone) }, space);
+  const up = new Set(receivers(map).map(({ id }) => id));
+  const withdrawn = allShards(map).flatMap(({ id, epoch }) => {
+    const fallback = fallbacks.get(id);
+    if (fallback === undefined) return [];
+    const homes = plan.planned.find(({ shardId }) => shardId === id)?.homes ?? fallback;
+    const isComplete = homes.length === map.replication && homes.every((node) => up.has(node));
+    return isComplete ? [{ shardId: id, homes, withdrawnEpoch: epoch }] : [];
+  });
+  const unplaced = new Set(plan.unplaced.filter((id) => !fallbacks.has(id)));
+  const rescued =
+    unplaced.size === 0 ? [] : planWithin(map, lastResort).planned.filter(({ shardId }) => unplaced.has(shardId));
+  for (const { shardId } of rescued) unplaced.delete(shardId);
+  return {
+    planned: [...withdrawn, ...rescued, ...plan.planned.filter(({ shardId }) => !fallbacks.has(shardId))],
+    withheld: plan.withheld,
+    unplaced: plan.unplaced.filter((id) => unplaced.has(id) || fallbacks.has(id)),
+  };
+}
+
+/** The moves that the map calls for if every node has space. */
+export const plannedShards = (map: ClusterMap): readonly PlannedShard[] => planWithin(map, unlimitedSpace).planned;
+
 /**
  * Returns every shard whose replicas should move, most urgent first: those on nodes that are down, then those on
- * draining nodes, then those that change their replica count or even out the load. Returns nothing if there are too few
+ * draining nodes, or with too few replicas, then those that even out the load. Returns nothing if there are too few
  * nodes. Shards that are already moving are skipped, unless a target node is no longer up.
  */
-export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
+function planWithin(map: ClusterMap, space: FreeSpace): MovePlan {
   const up = receivers(map);
-  if (up.length < map.replication) return [];
+  if (up.length < map.replication) return { planned: [], withheld: [], unplaced: [] };
   const upIds = new Set(up.map(({ id }) => id));
   const byShard = new Map(map.shards.map((shard) => [shard.id, shard]));
   const conditionOf = new Map(map.nodes.map(({ id, condition }) => [id, condition]));
   const isFixed = (shard: MapShard): boolean => shard.isLost === true || (isMoving(shard) && !isStranded(shard, upIds));
   const pinned = new Set(map.shards.filter(isFixed).map(({ id }) => id));
-  const { target } = planPlacement(map.shards.map(placed), up, map.replication, { pinned });
+  const { target, withheld, unplaced } = planPlacement(map.shards.map(placed), up, map.replication, { pinned, space });
+  const mayMove = (shard: MapShard): boolean =>
+    map.settings.rebalance || shard.replicas.length !== map.replication || isStranded(shard, upIds);
   const planned: (PlannedShard & { readonly urgency: number })[] = [];
   for (const { shardId, replicas } of target) {
     const shard = byShard.get(shardId) as MapShard;
@@ -58,14 +114,21 @@ export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
     const isResized = replicas.length !== now.length;
     if (pinned.has(shardId) || (!isResized && replicas.every((node) => now.includes(node)))) continue;
     const leavers = now.filter((node) => !replicas.includes(node));
-    if (!map.settings.rebalance && !isResized && !isStranded(shard, upIds)) continue;
+    if (!mayMove(shard)) continue;
     const down = leavers.filter((node) => conditionOf.get(node) === 'down').length;
     const going = leavers.filter((node) => !upIds.has(node)).length;
-    planned.push({ shardId, homes: replicas, urgency: 100 * down + going });
+    planned.push({ shardId, homes: replicas, urgency: 100 * down + going + Math.max(0, replicas.length - now.length) });
   }
-  const system = plannedSystem(map, up);
-  if (system !== undefined) planned.push({ shardId: systemShardId, homes: system, urgency: 1000 });
-  return planned.sort((a, b) => b.urgency - a.urgency || a.shardId - b.shardId);
+  const budget = new SpaceBudget(up, map.replication, space);
+  const systemNow = replicaNodesOf(map.system);
+  const system = budget.fit(systemShardId, systemNow, plannedSystem(map, up) ?? systemNow);
+  if (system.length !== systemNow.length || system.some((node) => !systemNow.includes(node)))
+    planned.push({ shardId: systemShardId, homes: system, urgency: 1000 });
+  return {
+    planned: planned.sort((a, b) => b.urgency - a.urgency || a.shardId - b.shardId),
+    withheld: [...budget.withheld, ...withheld.filter(({ shardId }) => mayMove(byShard.get(shardId) as MapShard))],
+    unplaced: [...budget.unplaced, ...unplaced],
+  };
 }
 
 /**

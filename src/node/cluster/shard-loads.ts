@@ -5,7 +5,7 @@
  * Invariant: `ofShard` returns nothing until the shard has had its current arc for a whole window, so a half is never
  * split again for the load of its parent.
  */
-import type { Clock, NodeId, ShardId } from '../../base/index.js';
+import { type Clock, type NodeId, type ShardId, systemShardId } from '../../base/index.js';
 import type { ClusterMap, LoadReport, LoadView, MapShard, NodeLoad, ShardLoad } from '../../protocol/wire/index.js';
 import { reportEveryMs } from './load-reporter.js';
 
@@ -55,6 +55,8 @@ function addShards(shards: Map<ShardId, ShardRates>, report: LoadReport, weight:
 }
 
 export class ShardLoads implements Loads {
+  /** The mean of the sizes that were reported, or 0 if there are none. */
+  meanShardBytes = 0;
   private readonly beganMs: number;
   /** Each node's reports, oldest first. */
   private readonly reports = new Map<NodeId, readonly ReceivedReport[]>();
@@ -79,6 +81,14 @@ export class ShardLoads implements Loads {
       const arc = this.arcs.get(size.shardId);
       if (arc !== undefined && isSameArc(arc, size)) arc.bytes = size.bytes;
     }
+    const sizes = [...this.arcs.values()].flatMap(({ bytes }) => bytes ?? []);
+    if (sizes.length > 0) this.meanShardBytes = Math.round(sizes.reduce((sum, bytes) => sum + bytes) / sizes.length);
+  }
+
+  /** A shard whose size has not been reported yet counts as an average one. */
+  estimatedBytes(shardId: ShardId): number {
+    this.follow();
+    return shardId === systemShardId ? 0 : (this.arcs.get(shardId)?.bytes ?? this.meanShardBytes);
   }
 
   ofShard(shardId: ShardId): ShardLoad | undefined {

@@ -1,5 +1,5 @@
 /** Builds the cluster status view that the manager shows to operators. */
-import { type Clock, type NodeId, supports } from '../../base/index.js';
+import { type NodeId, supports } from '../../base/index.js';
 import {
   allShards,
   type ClusterMap,
@@ -11,6 +11,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { Manager } from './manager.js';
 import type { NodeWatch } from './node-watch.js';
+import { placementView } from './placement-view.js';
 import { isMoving, isStranded, receivers, replicaNodesOf } from './planning.js';
 
 function nodeViews(map: ClusterMap, watch: NodeWatch): readonly NodeView[] {
@@ -46,17 +47,19 @@ function nodeViews(map: ClusterMap, watch: NodeWatch): readonly NodeView[] {
   });
 }
 
-function moveView(shard: MapShard, manager: Manager, nowMs: number): MoveView {
+function moveView(shard: MapShard, manager: Manager): MoveView {
   const report = manager.reports.get(shard.id);
   const isCurrent = report !== undefined && report.epoch === shard.epoch;
-  const beganMs = manager.moveBeganMs.get(shard.id);
+  const ageMs = Math.round(manager.moves.ageMs(shard.id));
+  const stuck = manager.moves.stuck.get(shard.id);
   return {
     shardId: shard.id,
     from: shard.leaving,
     to: isCurrent ? report.missing : replicaNodesOf(shard),
     phase: !isCurrent ? 'waiting' : report.phase === 'settled' ? 'cleaning' : report.phase,
-    ageMs: beganMs === undefined ? 0 : Math.round(nowMs - beganMs),
+    ageMs,
     progress: isCurrent ? { matchIndex: report.matchIndex, lastIndex: report.lastIndex } : null,
+    ...(stuck === undefined ? {} : { stuck: stuck.reason }),
   };
 }
 
@@ -93,17 +96,19 @@ function problemsOf(map: ClusterMap, watch: NodeWatch): readonly string[] {
   return problems;
 }
 
-export function clusterView(manager: Manager, node: NodeId, watch: NodeWatch, clock: Clock): ClusterView {
+export function clusterView(manager: Manager, node: NodeId, watch: NodeWatch): ClusterView {
   const { map } = manager;
+  const placement = placementView(manager, watch);
   return {
     epoch: map.epoch,
     manager: node,
     nodes: nodeViews(map, watch),
     moves: allShards(map)
       .filter(isMoving)
-      .map((shard) => moveView(shard, manager, clock.nowMs())),
+      .map((shard) => moveView(shard, manager)),
     waitingMoves: manager.waitingMoves,
-    problems: problemsOf(map, watch),
+    problems: [...problemsOf(map, watch), ...placement.problems],
+    placement,
     settings: map.settings,
     ...(supports(levelOf(map), 'loadReports') ? { load: manager.loads.view } : {}),
     replication: map.replication,

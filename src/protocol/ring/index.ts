@@ -1,5 +1,6 @@
 export * from './arcs.js';
 export { groupsOf, hostOf, isBeyondZones, type PlacementNode, regionsOf } from './domains.js';
+export * from './free-space.js';
 export * from './hash.js';
 export * from './leaders.js';
 export * from './placement.js';

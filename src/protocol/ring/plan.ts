@@ -11,11 +11,13 @@
  *    planning again from the target moves nothing.
  * 4. A replica that moves goes to a node below its fair load early in the shard's ring walk, or else to the node with
  *    the lowest load for its share.
+ * 5. Free space overrides these rules (`free-space.ts`).
  */
 import { assert, type NodeId, type ShardId } from '../../base/index.js';
 import type { ShardArc } from './arcs.js';
 import { assign } from './assignment.js';
 import type { PlacementNode } from './domains.js';
+import { type FreeSpace, SpaceBudget, unlimitedSpace, type WithheldReplica } from './free-space.js';
 import type { AssignmentProblem } from './holdings.js';
 import { firstOnWalk, loadFactor, middleOf, type Point, virtualPoints } from './placement.js';
 import { fairShares, wholeDown, wholeUp } from './shares.js';
@@ -55,6 +57,9 @@ export type PlacementPlan = {
    */
   readonly movedShare: number;
   readonly idealShare: number;
+  readonly withheld: readonly WithheldReplica[];
+  /** The shards that stay as they are, because no node has space for the replica that they need. */
+  readonly unplaced: readonly ShardId[];
 };
 
 const minFactor = 2 - loadFactor;
@@ -132,6 +137,7 @@ export type PlanOptions = {
    * Shards that must stay as they are even if misplaced, for example because they are being moved. They count as load.
    */
   readonly pinned?: ReadonlySet<ShardId>;
+  readonly space?: FreeSpace;
 };
 
 const countById = (shards: readonly PlacedShard[]): ReadonlyMap<NodeId, number> => {
@@ -167,7 +173,7 @@ export function planPlacement(
   current: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
   replication: number,
-  { pinned = new Set() }: PlanOptions = {},
+  { pinned = new Set(), space = unlimitedSpace }: PlanOptions = {},
 ): PlacementPlan {
   assert(nodes.length >= replication, () => `${replication} replicas need as many nodes, there are ${nodes.length}`);
   const sorted = [...nodes].sort(byId);
@@ -186,9 +192,17 @@ export function planPlacement(
     limits.map((load) => ({ ...load, fixed: fixed.get(load.id) ?? 0 })),
   );
 
+  const wanted = free.map((shard, at) => ({
+    ...shard,
+    replicas: (nodesOf[at] as readonly number[]).map((node) => (sorted[node] as PlacementNode).id),
+    current: shard.replicas,
+    staying: shard.replicas.filter((id) => zoneOf.has(id)).length,
+  }));
+  const budget = new SpaceBudget(sorted, replication, space, countById(wanted));
   const planned = new Map<ShardId, readonly Move[]>();
-  for (const [at, { shardId, replicas }] of free.entries()) {
-    const then = (nodesOf[at] as readonly number[]).map((node) => (sorted[node] as PlacementNode).id);
+  // The shards with the fewest replicas have the first claim to free space.
+  for (const { shardId, current: replicas, replicas: homes } of wanted.sort((a, b) => a.staying - b.staying)) {
+    const then = budget.fit(shardId, replicas, homes);
     const left = replicas.filter((id) => !then.includes(id));
     const joined = then.filter((id) => !replicas.includes(id));
     if (left.length + joined.length > 0) planned.set(shardId, movesOf(shardId, left, joined, zoneOf));
@@ -197,7 +211,7 @@ export function planPlacement(
     const own = planned.get(shard.shardId);
     return own === undefined ? shard : applyMoves(shard, own);
   });
-  const moves = [...planned.values()].flat();
+  const moves = shards.flatMap(({ shardId }) => planned.get(shardId) ?? []);
   const after = countById(target);
   const gone = [...held].filter(([id]) => !zoneOf.has(id)).map(([id, before]) => ({ id, before }));
   const total = shards.length * replication;
@@ -217,5 +231,7 @@ export function planPlacement(
     idealMoves,
     movedShare: total === 0 ? 0 : moves.filter(({ to }) => to !== null).length / total,
     idealShare: total === 0 ? 0 : idealMoves / total,
+    withheld: budget.withheld,
+    unplaced: budget.unplaced,
   };
 }

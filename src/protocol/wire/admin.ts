@@ -158,6 +158,8 @@ export type NodeStatus = {
   }[];
   /** The snapshots that this node is sending. Absent if there are none, and from older nodes. */
   readonly sendingSnapshots?: readonly SentSnapshot[];
+  /** See `PlacementView`. Only the manager reports it, and only if there is a problem or a warning. */
+  readonly placement?: { readonly problems: readonly string[]; readonly warnings: readonly string[] };
   /** The mirrors whose sources this node follows. Absent if there are none, and from older nodes. */
   readonly mirrors?: readonly FollowedMirror[];
   /** Absent if the node uses no certificate or login that expires, and from older nodes. */

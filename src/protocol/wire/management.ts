@@ -29,6 +29,8 @@ export type NodeFacts = {
   readonly diskUsedBytes: number | null;
   /** Absent if there is enough free space, and from older nodes. */
   readonly diskRoom?: 'nearlyFull' | 'full';
+  /** The free space above the node's reserve. Older nodes neither send nor relay it. */
+  readonly diskSpareBytes?: number;
   /** The number of shards for which the node has leaderless data; absent: none. */
   readonly leaderlessCopies?: number;
   /** The number of shards that the node leads whose replicas have diverged; absent: none is known. */
@@ -76,6 +78,19 @@ export type MoveView = {
    * reported.
    */
   readonly progress: { readonly matchIndex: number; readonly lastIndex: number } | null;
+  /** Why the move makes no progress. Absent unless it is stuck. */
+  readonly stuck?: string;
+};
+
+/** What keeps the manager from placing replicas. */
+export type PlacementView = {
+  /** Stuck moves, and replicas that no node can take. `ClusterView.problems` includes them. */
+  readonly problems: readonly string[];
+  /** Nodes that do not get their share of replicas. */
+  readonly warnings: readonly string[];
+  /** The bytes that each node can receive, where known. With 0, it receives no replica. */
+  readonly spareBytes: Readonly<Record<string, number>>;
+  readonly meanShardBytes: number;
 };
 
 /** The progress of a rolling upgrade: the feature level, and what keeps it from rising. */
@@ -107,6 +122,8 @@ export type ClusterView = {
   readonly level?: LevelView;
   /** Absent below feature level 13. */
   readonly load?: LoadView;
+  /** Absent if the manager is of release 0.3 or older. */
+  readonly placement?: PlacementView;
 };
 
 /**
@@ -242,7 +259,7 @@ export type ManagerAnswer =
   | { readonly map: ClusterMap }
   | { readonly changes: readonly MapChange[] }
   /** `epoch` is that of the map in which the command has taken effect. */
-  | { readonly done: true; readonly epoch: number }
+  | { readonly done: true; readonly epoch: number; readonly warning?: string }
   /** The response to a bucket command has the bucket as it is now, or as it was before its removal. */
   | { readonly done: true; readonly epoch: number; readonly bucket: MapBucket }
   | { readonly error: ErrorBody };

@@ -126,6 +126,7 @@ function moveNews(move: MoveView, { shards }: ClusterHealth, statuses: readonly 
   const partOfLog = progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex));
   return {
     ...{ shard: shardId, from, to, phase, snapshot },
+    ...(move.stuck === undefined ? {} : { stuck: move.stuck }),
     isBlocked: shards.some(({ shard, state }) => shard.id === shardId && state === 'noMajority'),
     part: snapshot === null ? partOfLog : copiedPartOf(snapshot),
   };

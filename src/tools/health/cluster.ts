@@ -5,6 +5,7 @@ import { type ClusterHealth, isServing, shortfallText } from '../../protocol/hea
 import type { ClusterView, NodeView } from '../../protocol/wire/index.js';
 import { judgeReportedFreeSpace } from './disks.js';
 import type { ClusterFinding } from './finding.js';
+import { judgePlacement } from './placement.js';
 
 /** A drained node counts as healthy even if it is stopped. */
 export const isNodeHealthy = ({ condition, liveness }: NodeView): boolean =>
@@ -35,7 +36,7 @@ export function judgeManagedCluster(view: ClusterView, health: ClusterHealth): r
 
 /** The findings that follow from the manager's view. */
 export function judgeCluster(
-  { nodes, moves, problems }: ClusterView,
+  { nodes, moves, problems, placement }: ClusterView,
   unled: readonly ShardId[],
 ): readonly ClusterFinding[] {
   const moving = moves.filter(({ shardId }) => !unled.includes(shardId));
@@ -53,6 +54,6 @@ export function judgeCluster(
       const { differingShards: count = 0 } = facts ?? {};
       return count === 0 ? [] : [{ type: 'shardsDiffer', severity: 'problem', node, count }];
     }),
-    ...problems.map((text) => ({ type: 'reported', severity: 'problem', text }) as const),
+    ...judgePlacement({ ...placement, problems }),
   ];
 }

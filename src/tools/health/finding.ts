@@ -110,6 +110,8 @@ export type ClusterFinding =
   | Found<'replicasExcluded', 'problem', OfNode & { count: number; reason: ReplicaReason }>
   /** The node leads `count` shards whose replicas differ. */
   | Found<'shardsDiffer', 'problem', OfNode & { count: number }>
+  /** The manager keeps replicas away from a node. */
+  | Found<'shareWithheld', 'warning', { text: string }>
   /** A problem that the manager reported as text. */
   | Found<'reported', 'problem', { text: string }>;
 

@@ -32,6 +32,7 @@ export { mapWithLeaders } from './leaders.js';
 export { judgeLeafPorts } from './leaf-ports.js';
 export { heardOf } from './links.js';
 export { judgeClock, judgeNodes, judgeRollback, rebuildingOf } from './nodes.js';
+export { judgePlacement } from './placement.js';
 export { judgeMajorities, judgeRecovery } from './recovery.js';
 export { replacementOf } from './replacement.js';
 export {

@@ -103,12 +103,13 @@ export function readFacts(value: unknown): NodeFacts | undefined {
   if (!(diskFreeBytes === null || isAmount(diskFreeBytes))) return undefined;
   if (!(diskUsedBytes === null || isAmount(diskUsedBytes))) return undefined;
   const facts = { version, zone, weight, groups, leaders, diskFreeBytes, diskUsedBytes, mapEpoch, startedAtMs };
-  const { diskRoom, leaderlessCopies, differingShards } = value;
+  const { diskRoom, leaderlessCopies, differingShards, diskSpareBytes } = value;
   return {
     ...facts,
     ...(isOneOf(['nearlyFull', 'full'], diskRoom) ? { diskRoom } : {}),
     ...(isCount(leaderlessCopies) ? { leaderlessCopies } : {}),
     ...(isCount(differingShards) ? { differingShards } : {}),
+    ...(isAmount(diskSpareBytes) ? { diskSpareBytes } : {}),
   };
 }
 

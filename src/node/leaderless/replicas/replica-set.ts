@@ -114,7 +114,15 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     for (const id of layout.arcs.shards) {
       // Finishes an interrupted removal. That is safe: a leaderless replica installs no snapshots, and is removed only
       // after the shard's replicas have all its data.
-      if (await store.isInterrupted(id)) await store.removeShard(id);
+      const isInterrupted = await store.isInterrupted(id);
+      if (isInterrupted && !journal.has(id)) {
+        this.changing.set(id, this.isLacking(id) ? [() => {}] : []);
+        void this.change(id, () => store.removeShard(id));
+        continue;
+      }
+      // The log still has the replica if the node stopped right after the removal began. It is replayed before peers
+      // can take this node for one without data of the shard.
+      if (isInterrupted) await store.removeShard(id);
       const isHere = journal.has(id) || (await store.hasStateOf(id));
       if (isHere || this.isLacking(id)) this.held.set(id, await this.openCopy(id));
     }

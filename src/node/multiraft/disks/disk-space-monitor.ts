@@ -82,6 +82,13 @@ export class DiskSpaceMonitor {
     return this.state === 'full';
   }
 
+  /** The bytes that can be written before the disk counts as full. Undefined if the free space is unknown. */
+  get spareBytes(): number | undefined {
+    const bytes = this.freeBytes + this.parts.ballast.heldBytes + this.deleteReserveBytes - this.reserveBytes;
+    if (!Number.isFinite(bytes)) return undefined;
+    return this.isFull ? 0 : Math.max(0, Math.floor(bytes));
+  }
+
   get hasEngineRoom(): boolean {
     return this.freeBytes >= this.engineBytes;
   }

@@ -38,6 +38,12 @@ export class Claims {
     return from === undefined ? [] : [from, ...this.originsOf(from)];
   }
 
+  /** Like `isCovered`, but leaves out the ancestors that are being created or removed and are not open. */
+  isCoveredByOpenState(shardId: ShardId): boolean {
+    const { maps, store } = this.parts;
+    return this.originsOf(shardId).some((origin) => (store.places.arcOf(origin)?.end ?? 0) > maps.arcOf(shardId).start);
+  }
+
   /** Whether the local state of an ancestor still covers the shard's range. */
   isCovered(shardId: ShardId): boolean {
     const { maps, store, isChanging } = this.parts;

@@ -12,10 +12,10 @@
  * 3. The state is behind the log's start, or the log is damaged. Acknowledged entries or votes may be missing, so the
  *    replica never votes or acknowledges under its id again. It is replaced (`replica-repair.ts`).
  * 4. The shard is a split-off half whose keys another local replica still has. It stays dormant (`split-replicas.ts`).
+ * 5. Data is left of a removed replica or of an interrupted preload. It is deleted once the node serves (`Cleanups`).
  */
 import {
   type Clock,
-  ForegroundPacer,
   type Logger,
   type NodeId,
   noReplica,
@@ -76,11 +76,20 @@ type OpenedGroups = {
   readonly dormant: readonly RecoveredGroup[];
 };
 
+/** Takes the deletions that the start does not wait for. Each shard must claim its range from that call on (`claims.ts`). */
+export type Cleanups = {
+  removeLater(shardId: ShardId): void;
+  openLater(group: RecoveredGroup): void;
+};
+
 export async function openGroups(
-  parts: OpenGroupsParts & { readonly claims: Pick<Claims, 'isCovered'> },
+  parts: OpenGroupsParts & {
+    readonly claims: Pick<Claims, 'isCovered' | 'isCoveredByOpenState'>;
+    readonly cleanups: Cleanups;
+  },
   options: HostOptions,
 ): Promise<OpenedGroups> {
-  const { wal, store, notebook, claims } = parts;
+  const { wal, store, notebook, claims, cleanups } = parts;
   const mayFound = await beginFirstStart(parts, options);
   const logs = await withEmptyReplicas(parts, options.nodeId);
   const opened: Group[] = [];
@@ -90,16 +99,19 @@ export async function openGroups(
     const { id: shardId } = shard;
     const isPlaced = shard.replicas.some(({ nodeId }) => nodeId === options.nodeId);
     const recovered = logs.get(shardId);
+    if (shard.isLost === true && recovered === undefined) continue;
+    if (!isPlaced && recovered === undefined) {
+      if (claims.isCoveredByOpenState(shardId)) continue;
+      if ((await store.hasStateOf(shardId)) || (await store.isInterrupted(shardId))) cleanups.removeLater(shardId);
+      continue;
+    }
     if (claims.isCovered(shardId)) {
       if (recovered !== undefined) dormant.push(recovered);
       continue;
     }
-    if (shard.isLost === true && recovered === undefined) continue;
-    if (!isPlaced && recovered === undefined) {
-      // A replica was moved away, and the node stopped before it had removed all its data. The start waits for the
-      // removal, and there are no clients yet to pause for.
-      if ((await store.hasStateOf(shardId)) || (await store.isInterrupted(shardId)))
-        await store.removeShard(shardId, new ForegroundPacer(parts.clock, () => 0));
+    const isForcedHere = shard.forced?.nodeId === options.nodeId;
+    if (recovered !== undefined && !isForcedHere && (await store.replacer.isPreloaded(shardId))) {
+      cleanups.openLater(recovered);
       continue;
     }
     const position = await store.openShard(shardId);

@@ -42,7 +42,7 @@ import { isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { Claims } from './claims.js';
 import type { DirectoryLevel } from './directory-level.js';
 import { checkDispensable, reportOf, stepTowards } from './membership.js';
-import { commit, createReplica, type DamagedReplica, openGroups } from './open-groups.js';
+import { type Cleanups, commit, createReplica, type DamagedReplica, openGroups } from './open-groups.js';
 import { RemovalPacing } from './removal-pacing.js';
 import { ReplicaRepair } from './replica-repair.js';
 import { SplitReplicas } from './split-replicas.js';
@@ -88,6 +88,8 @@ export type Invitation = Extract<AdminRequest, { op: 'hostReplica' }>;
 
 export class Replicas {
   private readonly removing = new Set<ShardId>();
+  /** The shards whose removal an earlier incarnation did not finish. */
+  private readonly leftovers: ShardId[] = [];
   private readonly repair: ReplicaRepair;
   private readonly removals: RemovalPacing;
   readonly claims: Claims;
@@ -134,7 +136,17 @@ export class Replicas {
 
   /** Recovers the replicas from disk. */
   async open(): Promise<void> {
-    const { opened, damaged, dormant } = await openGroups({ ...this.parts, claims: this.claims }, this.options);
+    const cleanups: Cleanups = {
+      removeLater: (shardId) => {
+        this.removing.add(shardId);
+        this.leftovers.push(shardId);
+      },
+      openLater: (group) => this.halves.openLater(group),
+    };
+    const { opened, damaged, dormant } = await openGroups(
+      { ...this.parts, claims: this.claims, cleanups },
+      this.options,
+    );
     for (const group of dormant) this.halves.addDormant(group);
     for (const group of opened) this.parts.groups.add(group);
     for (const replica of damaged) this.repair.add(replica);
@@ -142,6 +154,8 @@ export class Replicas {
 
   start(): void {
     this.repair.start();
+    this.halves.start();
+    for (const shardId of this.leftovers.splice(0)) this.remove(shardId);
     for (const group of this.parts.groups) this.parts.groups.mark(group);
   }
 
@@ -236,8 +250,7 @@ export class Replicas {
         'removing a replica that the map places elsewhere',
       );
       this.release(group);
-      this.removing.add(shard.id);
-      this.removeData(shard).catch((error: unknown) => groups.fail(error));
+      this.remove(shard.id);
     }
     for (const { shardId } of [...this.repair.waiting]) {
       const shard = maps.shard(shardId);
@@ -247,8 +260,7 @@ export class Replicas {
       if (this.repair.isWaiting(shardId) || !store.places.isOpen(shardId)) continue;
       // A replica that was found damaged at start is still in the log, and would pin its segments.
       this.parts.wal.appendTombstone(shardId);
-      this.removing.add(shardId);
-      this.removeData(shard).catch((error: unknown) => groups.fail(error));
+      this.remove(shardId);
     }
   }
 
@@ -267,11 +279,16 @@ export class Replicas {
     return allShards(maps.current).some((shard) => isMissing(shard) && isBlocked(shard.id));
   }
 
-  private async removeData(shard: MapShard): Promise<void> {
+  private remove(shardId: ShardId): void {
+    this.removing.add(shardId);
+    this.removeData(shardId).catch((error: unknown) => this.parts.groups.fail(error));
+  }
+
+  private async removeData(shardId: ShardId): Promise<void> {
     await commit(this.parts.wal);
-    await this.removals.run((work) => this.parts.store.removeShard(shard.id, work));
+    await this.removals.run((work) => this.parts.store.removeShard(shardId, work));
     this.removed++;
-    this.removing.delete(shard.id);
+    this.removing.delete(shardId);
     if (this.removing.size === 0) this.isHurried = false;
   }
 

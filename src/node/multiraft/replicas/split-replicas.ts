@@ -61,10 +61,23 @@ export class SplitReplicas implements SplitFollower {
   private readonly cuts = new Map<ShardId, { readonly group: Group; readonly position: ShardPosition }>();
   /** The parent shards whose states are being split. */
   private readonly cutting = new Set<ShardId>();
+  private readonly deferred: ShardId[] = [];
   private isStopped = false;
   splitsApplied = 0;
 
   constructor(private readonly parts: SplitReplicasParts) {}
+
+  /** Opens the replicas that were passed to `openLater`. */
+  start(): void {
+    for (const shardId of this.deferred.splice(0)) this.change(shardId);
+  }
+
+  /** Keeps a replica, split off or not, dormant until `start` has opened its state in the background. */
+  openLater(group: RecoveredGroup): void {
+    this.addDormant(group);
+    this.changing.add(group.shardId);
+    this.deferred.push(group.shardId);
+  }
 
   stop(): void {
     this.isStopped = true;

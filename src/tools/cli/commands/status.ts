@@ -24,6 +24,7 @@ import {
   judgeFreeSpace,
   judgeLeafPorts,
   judgeMajorities,
+  judgePlacement,
   judgeRecovery,
   judgeReplicas,
   judgeRollback,
@@ -313,6 +314,7 @@ function findingsOf(
     ...first,
     ...judgeStrays(health.nodes),
     ...judgeReplicas(health),
+    ...health.nodes.flatMap(({ status }) => judgePlacement(status?.placement)),
     ...judgeLeafPorts(nodes),
     ...nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
       ...judgeFreeSpace(id, disk ?? undefined, false),

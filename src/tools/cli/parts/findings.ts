@@ -76,6 +76,7 @@ export function findingText(finding: Finding): string {
       return `data are not fully replicated until there are ${finding.replication} nodes: start ${finding.replication - finding.nodes} more, empty`;
     case 'locksHeld':
       return `no lock is granted until ${new Date(finding.untilMs).toISOString()}, or until \`kvctl cluster recover --release-locks\``;
+    case 'shareWithheld':
     case 'reported':
       return finding.text;
     case 'diskFull':

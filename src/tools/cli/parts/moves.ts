@@ -6,12 +6,15 @@ import { copiedPartOf, type SnapshotProgress } from '../../health/index.js';
 import { type Colors, table } from '../../terminal/index.js';
 import type { ShownMove } from './move-snapshots.js';
 
-export const phases: Readonly<Record<MoveView['phase'], string>> = {
+const phases: Readonly<Record<MoveView['phase'], string>> = {
   waiting: 'asks for a replica',
   copying: 'catches up',
   swapping: 'changes its voters',
   cleaning: 'clears the old one away',
 };
+
+export const phaseText = ({ phase, stuck }: MoveView): string =>
+  stuck === undefined ? phases[phase] : `stuck: ${stuck}`;
 
 export function progressText({ progress }: MoveView): string {
   if (progress === null) return '-';
@@ -35,7 +38,7 @@ export function drawMoves(moves: readonly ShownMove[], colors: Colors): string {
     move.shardId === 0 ? 'system' : move.shardId,
     move.from.join(' ') || '(new)',
     move.to.join(' ') || '-',
-    phases[move.phase],
+    phaseText(move),
     move.snapshot === undefined ? progressText(move) : '-',
     ...(hasSnapshots ? [move.snapshot === undefined ? '-' : snapshotText(move.snapshot)] : []),
     formatAge(move.ageMs),

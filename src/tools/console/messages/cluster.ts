@@ -44,6 +44,8 @@ export type MoveSummary = {
   readonly phase: 'waiting' | 'copying' | 'swapping' | 'cleaning';
   /** The shard has no majority, so the move cannot go on. */
   readonly isBlocked: boolean;
+  /** Why the move makes no progress. Absent unless it is stuck. */
+  readonly stuck?: string;
   /** The progress from 0 to 1, or null if it is not known yet. */
   readonly part: number | null;
   /** Null unless a snapshot is being sent. The total is an estimate, and null while it is unknown. */

@@ -166,8 +166,10 @@ const phases: Readonly<Record<MoveSummary['phase'], string>> = {
   cleaning: 'removing the old replica',
 };
 
-const phaseText = (phase: MoveSummary['phase'], snapshot: MoveSummary['snapshot']): string =>
-  snapshot === null ? phases[phase] : `${phases[phase]}: ${copiedText(snapshot.bytes, snapshot.totalBytes)}`;
+function phaseText(phase: MoveSummary['phase'], snapshot: MoveSummary['snapshot'], stuck: string | undefined): string {
+  if (stuck !== undefined) return `stuck: ${stuck}`;
+  return snapshot === null ? phases[phase] : `${phases[phase]}: ${copiedText(snapshot.bytes, snapshot.totalBytes)}`;
+}
 
 function pathText(from: readonly string[], to: readonly string[]): string {
   if (to.length === 0) return `off ${from.join(', ')}`;
@@ -177,11 +179,11 @@ function pathText(from: readonly string[], to: readonly string[]): string {
 function Moves({ moves, waitingMoves }: Pick<ClusterSummary, 'moves' | 'waitingMoves'>) {
   return (
     <ul class="moves">
-      {moves.map(({ shard, from, to, phase, part, snapshot, isBlocked }) => (
+      {moves.map(({ shard, from, to, phase, part, snapshot, isBlocked, stuck }) => (
         <li key={shard}>
           {shard === 0 ? 'The cluster map' : `Shard ${shard}`}: {pathText(from, to)}
-          <small>{isBlocked ? 'blocked: the shard has no majority' : phaseText(phase, snapshot)}</small>
-          {isBlocked ? null : <progress value={part ?? undefined} />}
+          <small>{isBlocked ? 'blocked: the shard has no majority' : phaseText(phase, snapshot, stuck)}</small>
+          {isBlocked || stuck !== undefined ? null : <progress value={part ?? undefined} />}
         </li>
       ))}
       {waitingMoves === 0 ? null : <li class="quiet">{counted(waitingMoves, 'other')} to come</li>}

@@ -46,7 +46,14 @@ class Fixture {
       if (change.summary.includes('of the load')) this.moves.push(change);
     };
     const keeping = { clock, random: seededRandom(1), system: system.shard, term: system.leaderTerm, onChange };
-    const parts = { clock, logger: silentLogger, watch, bus: { maxPayloadBytes: 2 ** 20 }, onFatal };
+    const parts = {
+      clock,
+      logger: silentLogger,
+      watch,
+      bus: { maxPayloadBytes: 2 ** 20 },
+      onFatal,
+      requestStatus: () => {},
+    };
     this.manager = await clock.until(Manager.begin(parts, keeping, async () => founding));
     await clock.advance(2000);
   }

@@ -7,7 +7,7 @@ import type { NodeLiveness, NodeWatch } from '../../../../src/node/cluster/node-
 import { type Host, LocalMap, type SystemRecord, type SystemShard } from '../../../../src/node/multiraft/index.js';
 import { fixedDirectoryLevel } from '../../../../src/node/multiraft/replicas/directory-level.js';
 import { equalArcs } from '../../../../src/protocol/ring/index.js';
-import type { ClusterMap, Liveness, MapShard, ShardReport } from '../../../../src/protocol/wire/index.js';
+import type { ClusterMap, Liveness, MapShard, NodeFacts, ShardReport } from '../../../../src/protocol/wire/index.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
 
 export const [n1, n2, n3, n4, n5] = ['n1', 'n2', 'n3', 'n4', 'n5'].map(nodeId) as [
@@ -68,6 +68,11 @@ export class FakeSystem {
   }
 }
 
+const usualFacts: NodeFacts = {
+  ...{ version: '0', zone: 'z', weight: 1, groups: 0, leaders: 0 },
+  ...{ diskFreeBytes: null, diskUsedBytes: null, mapEpoch: 1, startedAtMs: 0 },
+};
+
 export class FakeWatch implements NodeWatch {
   private readonly sights = new Map<NodeId, NodeLiveness>();
 
@@ -76,8 +81,9 @@ export class FakeWatch implements NodeWatch {
     for (const node of nodes) this.see(node, 'alive');
   }
 
-  see(node: NodeId, state: Liveness, forMs = 0): void {
-    this.sights.set(node, { state, forMs, lastHeardAgoMs: state === 'unknown' ? null : forMs, facts: undefined });
+  see(node: NodeId, state: Liveness, forMs = 0, disk: Partial<NodeFacts> = {}): void {
+    const facts = state === 'unknown' ? undefined : { ...usualFacts, ...disk };
+    this.sights.set(node, { state, forMs, lastHeardAgoMs: state === 'unknown' ? null : forMs, facts });
   }
 
   sightOf(node: NodeId): NodeLiveness {

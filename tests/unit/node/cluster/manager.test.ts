@@ -3,93 +3,15 @@
  * concurrent moves. Method: a virtual clock, with fake node liveness and a fake system shard.
  */
 import test from '#ava';
-import { type NodeId, type ShardId, seededRandom, shardId } from '../../../../src/base/index.js';
-import { Manager } from '../../../../src/node/cluster/manager.js';
+import { type NodeId, type ShardId, shardId } from '../../../../src/base/index.js';
 import { isMoving, movesInFlight, replicaNodesOf } from '../../../../src/node/cluster/planning.js';
-import { clusterView } from '../../../../src/node/cluster/views.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import type { ClusterMap, ClusterView, MapChange, MapNode, MapShard } from '../../../../src/protocol/wire/index.js';
+import type { ClusterMap, MapShard } from '../../../../src/protocol/wire/index.js';
 import { aMapNode, usualSettings } from '../../../support/maps.js';
-import { silentLogger } from '../../../support/silent-logger.js';
-import { VirtualClock } from '../../../support/virtual-clock.js';
-import { aMap, aReport, busy, FakeSystem, FakeWatch, moving, n1, n2, n3, n4, n5, notLeader } from './fake-system.js';
+import { aMap, aReport, busy, moving, n1, n2, n3, n4, n5, notLeader } from './fake-system.js';
+import { Fixture, stepMs } from './manager-fixture.js';
 
 test.before(() => initHash());
-
-/** The maximum interval between two steps. */
-const stepMs = 1000;
-
-class Fixture {
-  readonly clock = new VirtualClock();
-  readonly changes: MapChange[] = [];
-  readonly fatal: unknown[] = [];
-  readonly system = new FakeSystem();
-  manager = undefined as unknown as Manager;
-
-  private constructor(readonly watch: FakeWatch) {}
-
-  static async start(map: ClusterMap, prepare: (fixture: Fixture) => void = () => {}): Promise<Fixture> {
-    const fixture = new Fixture(new FakeWatch(map.nodes.map(({ id }) => id)));
-    prepare(fixture);
-    await fixture.begin({ ...map, epoch: 0 });
-    return fixture;
-  }
-
-  /** Starts a new manager on the state that the last one left. */
-  async begin(founding?: ClusterMap): Promise<void> {
-    const { clock, watch, system } = this;
-    const parts = {
-      clock,
-      logger: silentLogger,
-      watch,
-      bus: { maxPayloadBytes: 2 ** 20 },
-      onFatal: (error: unknown) => void this.fatal.push(error),
-    };
-    const onChange = (change: MapChange): void => void this.changes.push(change);
-    const keeping = { clock, random: seededRandom(1), system: system.shard, term: system.leaderTerm, onChange };
-    this.manager = await clock.until(Manager.begin(parts, keeping, async () => founding));
-  }
-
-  get map(): ClusterMap {
-    return this.manager.map;
-  }
-
-  get moving(): readonly MapShard[] {
-    return [this.map.system, ...this.map.shards].filter(isMoving);
-  }
-
-  shard(id: number): MapShard {
-    return [this.map.system, ...this.map.shards].find((shard) => shard.id === id) as MapShard;
-  }
-
-  node(id: NodeId): MapNode {
-    return this.map.nodes.find((node) => node.id === id) as MapNode;
-  }
-
-  kinds(): readonly string[] {
-    return this.changes.map(({ kind }) => kind);
-  }
-
-  view(): ClusterView {
-    return clusterView(this.manager, n1, this.watch, this.clock);
-  }
-
-  settle(shards: readonly MapShard[]): void {
-    this.manager.takeReports(shards.map(({ id, epoch }) => aReport(id, { epoch })));
-  }
-
-  /** Reports every move as done, as leaders would, until none is left. */
-  async untilSettled(): Promise<number> {
-    let most = 0;
-    for (let round = 0; round < 200; round++) {
-      await this.clock.advance(2 * stepMs);
-      most = Math.max(most, movesInFlight(this.map));
-      if (this.moving.length === 0 && this.manager.waitingMoves === 0) return most;
-      this.settle(this.moving);
-    }
-    throw new Error('it never ends');
-  }
-}
 
 const five = (shards = 10, fields: Partial<ClusterMap> = {}): ClusterMap => aMap(shards, [n1, n2, n3, n4, n5], fields);
 const settledKinds = (fixture: Fixture): readonly string[] =>

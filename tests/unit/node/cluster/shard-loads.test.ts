@@ -83,23 +83,25 @@ test('rates, the share of the hottest key, sizes and processor time are known af
   t.deepEqual(loads.view.nodes[1], { node: n2, operationsPerSecond: 0, processorShare: 0 });
 });
 
-test('an idle node sends nothing and does not query its engine, and its load drops to zero', async (t) => {
+test('an idle node sends one report a minute, and its load drops to zero', async (t) => {
   const fixture = new Fixture();
   await fixture.run(40, fixture.work);
-  const { sent, measured } = fixture;
+  const { sent } = fixture;
   await fixture.run(16);
   t.is(fixture.loads.ofShard(first)?.operationsPerSecond, 500);
   await fixture.run(200);
-  t.deepEqual([fixture.sent, fixture.measured], [sent, measured]);
+  t.is(fixture.sent, sent + 4, 'the sizes of its last busy period, then three more');
   t.like(fixture.loads.ofShard(first), { operationsPerSecond: 0, bytes: 1000 });
 });
 
-test('with automatic splits an idle node reports shard sizes once a minute', async (t) => {
+test('an idle node reports shard sizes once a minute, and after a change of the map', async (t) => {
   const fixture = new Fixture();
-  const settings = { ...fixture.map.settings, autoSplit: true };
-  fixture.map = { ...fixture.map, settings };
   await fixture.run(180);
   t.is(fixture.sent, 3);
+  await fixture.run(12);
+  fixture.map = { ...fixture.map, epoch: fixture.map.epoch + 1 };
+  await fixture.run(12);
+  t.is(fixture.sent, 5);
   t.is(fixture.loads.ofShard(second)?.bytes, 2000);
 });
 

@@ -74,6 +74,7 @@ async function open(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, fou
   const store = {
     openShard: async () => position,
     createShard: () => {},
+    replacer: { isPreloaded: async () => false },
     hasStateOf: async () => false,
     isInterrupted: async () => false,
   } as unknown as StateMachine;
@@ -90,7 +91,8 @@ async function open(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, fou
     store,
     notebook,
     maps,
-    claims: { isCovered: () => false },
+    claims: { isCovered: () => false, isCoveredByOpenState: () => false },
+    cleanups: { removeLater: () => {}, openLater: () => {} },
   };
   return openGroups(parts, hostOptions());
 }

@@ -99,6 +99,7 @@ class Fixture {
       damage: this.damage,
       demand: () => 0,
       clearShard: async () => void this.doings.push('cleared'),
+      replacer: { isPreloaded: async () => false },
       hasStateOf: async () => false,
       isInterrupted: async (id: number) => this.setting.wasRemoving === true && id === shard1,
       removeShard: async (id: number, work: Pacer) => {

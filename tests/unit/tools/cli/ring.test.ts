@@ -14,6 +14,7 @@ import type { Layout } from '../../../../src/tools/ring-view/layout.js';
 import { FakeClient, kvctl, type Ran } from '../../../support/fake-client.js';
 import { usualSettings, usualTimings } from '../../../support/maps.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
+import { aView, managing, threeNodes } from '../../../support/views.js';
 
 test.before(() => initHash());
 
@@ -133,6 +134,15 @@ test('ring plan says what would move, and where', async (t) => {
   t.is(lines[1], '6 of 24 replicas would move (25.0 %; ideal is 6, ratio 1.00); bytes unknown');
   t.regex(lines[2] as string, /^NODE +ZONE +WEIGHT +NOW +GAINS +LOSES +THEN +FAIR$/);
   t.regex(out.toString(), /\nn4 +d +1 +0 +\+6 +- +6 +6\n$/);
+});
+
+test('ring plan gives a node no more than it has space for, and says so', async (t) => {
+  const client = clusterOf();
+  const placement = { problems: [], warnings: [], spareBytes: { n4: 350 }, meanShardBytes: 100 };
+  client.onManage = managing([aView(threeNodes(), { placement })]);
+  const ran = await ring(['plan', '--add', 'n4:d', '--remove', 'n2', '-o', 'json'], client);
+  t.is(jsonOf(ran).moved, 3);
+  t.regex(ran.err, /no node can take a new replica of 5 shards/);
 });
 
 test('ring plan --moves lists as many as the summary counts, and json the same', async (t) => {

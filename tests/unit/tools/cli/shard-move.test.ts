@@ -172,3 +172,11 @@ test('both have help with examples', async (t) => {
     t.regex((await kvctl(['shard', name, '--help'])).out.toString(), /Examples:.*kvctl shard move/s);
   }
 });
+
+test('a move passes on the warning of the manager, and the list says why it is stuck', async (t) => {
+  const client = new FakeClient();
+  const reason = 'the disk of n4 is full';
+  client.onManage = managing([underWay(0, { stuck: reason })], () => ({ done: true, epoch: 43, warning: reason }));
+  t.regex((await shard(move, client)).err, /^kvctl: the disk of n4 is full/);
+  t.regex((await shard(['moves'], client)).out.toString(), / stuck: the disk of n4 is full /);
+});

@@ -113,3 +113,10 @@ test('a draining or drained node is marked in the table; the JSON fields and the
     t.deepEqual(await nodesIn(condition), await nodesIn('up'));
   }
 });
+
+test('a stuck move degrades the cluster, and a node without its share is a warning', async (t) => {
+  const stuck = await status([{ placement: { problems: ['a move is stuck'], warnings: [] } }]);
+  t.regex(stuck.text, /^Degraded: .*\nproblem: a move is stuck\n/s);
+  const short = await status([{ placement: { problems: [], warnings: ['n4 lacks space'] } }]);
+  t.regex(short.text, /^Healthy: .*\nwarning: n4 lacks space\n/s);
+});

@@ -1,7 +1,14 @@
 /** kvctl ring plan: shows which replicas would move if nodes were added or removed. It changes nothing. */
 import { RingraftError } from '../../../../base/index.js';
-import { parseCount, percent } from '../../../../base/text/index.js';
-import { type PlacementNode, type PlacementPlan, planPlacement } from '../../../../protocol/ring/index.js';
+import { counted, parseCount, percent } from '../../../../base/text/index.js';
+import { viewIfManaged } from '../../../../client/admin/index.js';
+import {
+  type FreeSpace,
+  type PlacementNode,
+  type PlacementPlan,
+  planPlacement,
+  unlimitedSpace,
+} from '../../../../protocol/ring/index.js';
 import type { Layout } from '../../../ring-view/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { type Command, flag, optionalText } from '../../frame/command.js';
@@ -101,6 +108,26 @@ async function print(
   await write(io.out, `\n${table([{ name: 'SHARD', right: true }, { name: 'FROM' }, { name: 'TO' }], list, colors)}`);
 }
 
+/** The manager lists the sizes of only some shards. The others count as average ones, and a node to be added as having space. */
+async function readFreeSpace(context: Context): Promise<FreeSpace> {
+  const view = await viewIfManaged(await context.connect(), context.timeoutMs);
+  if (view === undefined) context.warn('the manager does not respond, so this plan ignores free space');
+  if (view?.placement === undefined) return unlimitedSpace;
+  const { spareBytes, meanShardBytes } = view.placement;
+  const spare = new Map(Object.entries(spareBytes));
+  return {
+    spareBytes: (node) => spare.get(node) ?? Number.POSITIVE_INFINITY,
+    shardBytes: (id) => view.load?.shards.find(({ shardId }) => shardId === id)?.bytes ?? meanShardBytes,
+  };
+}
+
+function warnOfSpace(context: Context, { withheld, unplaced }: PlacementPlan): void {
+  for (const node of new Set(withheld.map(({ node }) => node)))
+    context.warn(`${node} cannot take its share of replicas now: it lacks free space or does not respond`);
+  if (unplaced.length > 0)
+    context.warn(`no node can take a new replica of ${counted(unplaced.length, 'shard')}. Free space or add a node`);
+}
+
 export const plan: Command = {
   command: 'plan',
   describe: 'Preview the replica moves for a change of nodes; changes nothing',
@@ -138,7 +165,9 @@ export const plan: Command = {
       const message = `${replication} replicas need as many nodes, there would be ${nodes.length}`;
       throw new RingraftError('BAD_REQUEST', `${message}; remove fewer, or give --replication`);
     }
-    const plan = planPlacement(layout.shards, nodes, replication);
+    const space = layout.source === 'cluster' ? await readFreeSpace(context) : unlimitedSpace;
+    const plan = planPlacement(layout.shards, nodes, replication, { space });
+    warnOfSpace(context, plan);
     await print(context, layout, nodes, plan, replication, flag(args, 'moves'));
     return exitCodes.ok;
   },

@@ -10,7 +10,7 @@ import { type Arguments, type Command, flag, optionalText, text } from '../../fr
 import type { Context } from '../../frame/context.js';
 import { sampleEveryMs, sampleMsPerNode } from '../../parts/copy-meter.js';
 import { withSnapshots } from '../../parts/move-snapshots.js';
-import { copiedText, phases } from '../../parts/moves.js';
+import { copiedText, phaseText } from '../../parts/moves.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
 type Move = { readonly shard: number; readonly from: string; readonly to: string };
@@ -71,11 +71,11 @@ async function untilMoved(context: Context, client: RingraftClient, move: Move, 
     }
     const snapshot = await snapshotOf(view, found);
     if (snapshot !== undefined) {
-      gauge.show(snapshot.bytes, snapshot.totalBytes ?? undefined, phases[found.phase], copiedText(snapshot));
+      gauge.show(snapshot.bytes, snapshot.totalBytes ?? undefined, phaseText(found), copiedText(snapshot));
       return false;
     }
     const { matchIndex = 0, lastIndex } = found.progress ?? {};
-    gauge.show(Math.min(matchIndex, lastIndex ?? matchIndex), lastIndex, phases[found.phase]);
+    gauge.show(Math.min(matchIndex, lastIndex ?? matchIndex), lastIndex, phaseText(found));
     return false;
   };
   const onSilence = (reason: string): void => gauge.show(0, undefined, reason);
@@ -125,7 +125,7 @@ export const move: Command = {
     const wait = waitAsked(args);
     const { io, timeoutMs } = context;
     const client = await context.connect();
-    const epoch = await order(client, { op: 'move', ...move }, timeoutMs);
+    const epoch = await order(client, { op: 'move', ...move }, timeoutMs, (warning) => context.warn(warning));
     const isDone = wait !== undefined && (await untilMoved(context, client, move, wait.timeoutMs));
     if (wait !== undefined && !isDone) {
       io.err.write(`the order stays in force: the move goes on; \`kvctl shard move --cancel ${shard}\` ends it\n`);

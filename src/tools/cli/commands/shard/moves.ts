@@ -20,7 +20,12 @@ export const moves: Command = {
       look: async (timeoutMs: number): Promise<ShownView> => withSnapshots(client, await fetchView(client, timeoutMs)),
       draw: (view: ShownView): string => {
         const table = view.moves.length === 0 ? '' : drawMoves(view.moves, colors);
-        return `${movesSummary(view)}\n${table}`;
+        const { problems = [], warnings = [] } = view.placement ?? {};
+        const notes = [
+          ...problems.map((text) => `${colors.red('problem:')} ${text}\n`),
+          ...warnings.map((text) => `${colors.yellow('warning:')} ${text}\n`),
+        ];
+        return `${movesSummary(view)}\n${table}${notes.join('')}`;
       },
       data: ({ epoch, moves, waitingMoves, problems }: ShownView): object => ({
         epoch,

@@ -1,0 +1,113 @@
+/**
+ * Judges whether one move makes progress, from its leader's reports and status. Reports have only log positions, which
+ * stand still during a snapshot. Every release responds to a status request, so mixed clusters need nothing new.
+ */
+import { lowest, type NodeId, type ShardId } from '../../base/index.js';
+import type { FollowerStatus, NodeStatus, ShardReport } from '../../protocol/wire/index.js';
+
+/** A transfer that has started over this often makes progress only by getting further than before. */
+const maxRestarts = 3;
+/** Older nodes do not show how the installation of a snapshot advances. It is given the time that it takes at this rate. */
+const minInstalledBytesPerMs = 1024;
+/** More than a leader sends in offers that are refused, between two status requests. */
+const minSentBytes = 32 * 1024;
+/** The same moment of progress seems later in a status that took longer to arrive. */
+const statusJitterMs = 1000;
+
+export class MoveProgress {
+  /** The leader's last report on the move. */
+  last: { readonly report: ShardReport; readonly leader: NodeId | undefined; readonly atMs: number } | undefined;
+  /** The nodes of the voters, or undefined if they may have changed since the leader's last status. */
+  voters: readonly NodeId[] | undefined;
+  /** Why the last snapshot failed, if the move has not advanced since. */
+  failure: string | undefined;
+  private advancedMs: number;
+  private installMs = 0;
+  private matchIndex = 0;
+  private snapshotBytes = 0;
+  private maxSnapshotBytes = 0;
+  /** The failed transfers according to the bytes sent, which miss short ones, and to the failures named. */
+  private restarts = 0;
+  private failures = 0;
+  private leaderSentBytes = Number.POSITIVE_INFINITY;
+
+  constructor(
+    private readonly shardId: ShardId,
+    readonly beganMs: number,
+  ) {
+    this.advancedMs = beganMs;
+  }
+
+  /** The time without progress. */
+  stalledMs(nowMs: number): number {
+    return nowMs - this.advancedMs - this.installMs;
+  }
+
+  get keepsRestarting(): boolean {
+    return Math.max(this.restarts, this.failures) > maxRestarts;
+  }
+
+  takeReport(report: ShardReport, leader: NodeId | undefined, nowMs: number): void {
+    const before = this.last?.report;
+    if (report.phase !== before?.phase || report.missing.length !== before.missing.length) {
+      this.voters = undefined;
+      this.matchIndex = 0;
+      this.advance(nowMs);
+    }
+    if (leader !== this.last?.leader) this.leaderSentBytes = Number.POSITIVE_INFINITY;
+    // A learner that merely keeps up with new writes is waiting for something else.
+    const isCatchingUp = report.matchIndex < (before?.lastIndex ?? 0) || this.matchIndex === 0;
+    if (report.matchIndex > this.matchIndex && isCatchingUp) this.advance(nowMs);
+    this.matchIndex = Math.max(this.matchIndex, report.matchIndex);
+    this.last = { report, leader, atMs: nowMs };
+  }
+
+  /** `listsSnapshots` is false if the leader may be of a release that only counts the bytes of all its snapshots. */
+  takeStatus(status: NodeStatus, listsSnapshots: boolean, nowMs: number): void {
+    const { role, detail } = status.shards.find(({ shardId }) => shardId === this.shardId) ?? {};
+    if (status.nodeId !== this.last?.leader || role !== 'leader' || detail === undefined) return;
+    this.voters = detail.voters.flatMap((id) => detail.nodes[id] ?? []);
+    const { sendingSnapshots = [], counters } = status;
+    const own = sendingSnapshots.filter(({ shardId }) => shardId === this.shardId);
+    this.takeSnapshotBytes(
+      own.reduce((sum, { bytes }) => sum + bytes, 0),
+      nowMs,
+    );
+    this.takeLearners(
+      detail.followers.filter(({ replicaId }) => detail.learners.includes(replicaId)),
+      nowMs,
+    );
+    // A leader sends only a few snapshots at a time. A move that is queued behind running transfers is not stuck.
+    const sentBytes = counters.snapshotBytesSent ?? 0;
+    const isQueued = own.length === 0 && (sendingSnapshots.length > 0 || !listsSnapshots);
+    if (isQueued && this.last.report.phase === 'copying' && sentBytes >= this.leaderSentBytes + minSentBytes)
+      this.advancedMs = nowMs;
+    this.leaderSentBytes = sentBytes;
+  }
+
+  private takeLearners(learners: readonly FollowerStatus[], nowMs: number): void {
+    const [failure] = learners.flatMap(({ snapshotFailure }) => snapshotFailure ?? []);
+    const progressedMs =
+      nowMs - lowest(learners.map(({ snapshotProgressAgoMs }) => snapshotProgressAgoMs ?? Number.POSITIVE_INFINITY));
+    if (progressedMs > this.advancedMs + statusJitterMs && !this.keepsRestarting) {
+      this.advancedMs = progressedMs;
+      if (failure !== undefined) this.failures++;
+    }
+    this.failure = failure ?? this.failure;
+  }
+
+  private takeSnapshotBytes(bytes: number, nowMs: number): void {
+    const before = this.snapshotBytes;
+    if (bytes < before) this.restarts++;
+    if (bytes > (this.keepsRestarting ? this.maxSnapshotBytes : before)) this.advance(nowMs);
+    if (bytes === 0 && before > 0 && !this.keepsRestarting) this.installMs = before / minInstalledBytesPerMs;
+    this.snapshotBytes = bytes;
+    this.maxSnapshotBytes = Math.max(this.maxSnapshotBytes, bytes);
+  }
+
+  private advance(nowMs: number): void {
+    this.advancedMs = nowMs;
+    this.installMs = 0;
+    this.failure = undefined;
+  }
+}

@@ -8,6 +8,7 @@
  * 2. While a new backup is being made, new points still build on the old one.
  * 3. Once a file that the last point depends on is found missing or truncated, no point is taken until there is a new
  *    backup.
+ * 4. If another cluster takes over the name, the archive reports that and begins a new chain. The old one is untouched.
  */
 import { append, isRingraftError, pauseUnlessAborted, RingraftError } from '../../base/index.js';
 import { MemoryStorage, type Storage } from '../backup-targets/index.js';
@@ -15,12 +16,13 @@ import { ArchiveCheck } from './archive-check.js';
 import { Catalog } from './catalog.js';
 import { openPoint } from './chain.js';
 import { canBuildOn, findSoundBase } from './choose-base.js';
+import { ClusterReplaced, isAnotherCluster } from './cluster-identity.js';
 import { copyContents } from './contents.js';
 import { type CreateParts, createBackup } from './create.js';
 import { type Cut, mapWithFeature } from './cut.js';
 import { foldPoints } from './fold-points.js';
 import type { Manifest } from './manifest.js';
-import { type Base, releaseCut, takeMoment } from './moment.js';
+import { type Base, fetchSource, releaseCut, takeMoment } from './moment.js';
 import { movePoints, type TakenPoint } from './moved-points.js';
 import { refusePlaintext } from './plaintext.js';
 import { encodePoint, type Point, pointName, pointsIn, readPoint, timeInName } from './points.js';
@@ -170,10 +172,10 @@ export class Archive {
    * Finds where an earlier run of the archive ended. Returns undefined if the archive has to start with a new backup.
    */
   private async find(): Promise<Head | undefined> {
-    const { store, cluster } = this.parts;
+    const { store } = this.parts;
     await refusePlaintext(this.parts);
     const catalog = await Catalog.open(store);
-    const { base: backup } = await findSoundBase(catalog, cluster);
+    const { base: backup } = await findSoundBase(catalog, await fetchSource(this.parts));
     if (backup === undefined) return undefined;
     const point = pointsIn(catalog.names).findLast((one) => one.backup === backup.id);
     if (point === undefined) return { backup, last: backup };
@@ -251,6 +253,9 @@ export class Archive {
     const { bases, whole } = moment.manifest;
     if (bases === undefined || (whole?.arcs.length ?? 0) > 0) {
       releaseCut(client, cut);
+      if (isAnotherCluster(last, moment.manifest)) {
+        this.parts.onTrouble(new ClusterReplaced(last, moment.manifest), last.takenAtMs);
+      }
       throw new LostTrack();
     }
     const id = timeInName(takenAtMs);

@@ -210,11 +210,11 @@ export class Catalog {
     return inOrder(this.ids, (id) => this.checked(id));
   }
 
-  /** Returns the newest backup taken at or before `atMs` that passes a quick check. */
-  async newestSound(atMs: number): Promise<Manifest | undefined> {
+  /** Returns the newest backup taken at or before `atMs` that passes a quick check and is not in `excluded`. */
+  async newestSound(atMs: number, excluded?: ReadonlySet<string>): Promise<Manifest | undefined> {
     for (const id of this.ids.filter(isId).reverse()) {
       const { manifest } = await this.entry(id);
-      if (manifest === undefined || manifest.takenAtMs > atMs) continue;
+      if (manifest === undefined || manifest.takenAtMs > atMs || excluded?.has(id)) continue;
       if ((await this.checked(id, 'contents-if-small')).fault === undefined) return manifest;
     }
     return undefined;

@@ -4,6 +4,7 @@
  */
 import type { Storage } from '../backup-targets/index.js';
 import { Catalog, isUnderAnotherKey, type KnownBackup } from './catalog.js';
+import { anotherClusterReason, isAnotherCluster } from './cluster-identity.js';
 import { inOrder } from './in-order.js';
 import { bytesIn, isId, type Manifest } from './manifest.js';
 import type { ChosenBase } from './moment.js';
@@ -14,6 +15,8 @@ export const maxIncrements = 30;
 const smallBytes = 64 * 1024 * 1024;
 /** The number of newest backups that are considered as a base. Ids begin with the time, so they sort by age. */
 const maxCandidates = 8;
+
+export type SourceCluster = Pick<Manifest, 'cluster' | 'clusterId'>;
 
 export const noBase: ChosenBase = { base: undefined, over: [], fullBecause: undefined };
 
@@ -27,20 +30,27 @@ const isLost = ({ id, fault }: KnownBackup): boolean =>
  */
 export async function findSoundBase(
   catalog: Catalog,
-  cluster: string,
+  source: SourceCluster,
 ): Promise<ChosenBase & { readonly base: Manifest | undefined }> {
   const known = await inOrder(catalog.ids.slice(-maxCandidates), (id) => catalog.entry(id));
-  const isOurs = ({ manifest }: KnownBackup): boolean => manifest?.cluster === cluster && manifest.cut !== undefined;
+  // A base without a cluster id may be another cluster's. The shards then do not know its cut, and copy everything.
+  const isOurs = ({ manifest }: KnownBackup): boolean =>
+    manifest?.cluster === source.cluster && manifest.cut !== undefined && !isAnotherCluster(manifest, source);
   const newest = known.findLast((one) => isOurs(one) || isLost(one)) ?? known.findLast(isUnderAnotherKey);
-  if (newest === undefined) return { ...noBase, base: undefined };
+  if (newest === undefined) {
+    const other = known.findLast(
+      ({ manifest }) => manifest?.cluster === source.cluster && isAnotherCluster(manifest, source),
+    );
+    return { base: undefined, over: [], fullBecause: other?.manifest && anotherClusterReason(other.manifest) };
+  }
   const over = known.filter((one) => isOurs(one) && one !== newest).flatMap(({ manifest }) => manifest?.cut ?? []);
   const { manifest, fault } = await catalog.checked(newest.id, 'contents-if-small');
   return { base: fault === undefined ? manifest : undefined, over, fullBecause: fault?.reason };
 }
 
-export async function chooseBase(store: Storage, cluster: string): Promise<ChosenBase> {
+export async function chooseBase(store: Storage, source: SourceCluster): Promise<ChosenBase> {
   const catalog = await Catalog.open(store);
-  const found = await findSoundBase(catalog, cluster);
+  const found = await findSoundBase(catalog, source);
   const fullBecause = found.base && (await whyTooLong(catalog, found.base));
   return fullBecause === undefined ? found : { ...found, base: undefined, fullBecause };
 }

@@ -1,6 +1,7 @@
 /** Copies the contents of a backup from the shards' checkpoints into its files. */
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { DecidedAttempt } from '../../protocol/wire/index.js';
+import { type ClusterIdentity, checkSameCluster, identityOf } from './cluster-identity.js';
 import { Copying, type CopyingParts, linesOf, streamOf } from './copying.js';
 import type { Cut } from './cut.js';
 import { leaderlessStream } from './leaderless-keys.js';
@@ -63,7 +64,7 @@ export async function copyLeaderless(
   const silent = new Set<string>();
   const leaderless = unfinished.manifest.buckets.filter(({ mode }) => mode === 'leaderless');
   if (leaderless.length === 0) return [];
-  const nodes = await nodesUp(parts.client);
+  const nodes = await nodesUp(parts.client, unfinished.manifest);
   await copying.copy(
     'merging',
     leaderless.map((bucket) =>
@@ -72,10 +73,13 @@ export async function copyLeaderless(
       }),
     ),
   );
+  // These keys are not read from the checkpoints of the cut, so a cluster that took over the name would serve its own.
+  checkSameCluster(unfinished.manifest, identityOf((await parts.client.map()).map));
   return [...silent].sort();
 }
 
-async function nodesUp(client: Pick<RingraftClient, 'map'>): Promise<readonly string[]> {
+async function nodesUp(client: Pick<RingraftClient, 'map'>, expected: ClusterIdentity): Promise<readonly string[]> {
   const { map } = await client.map();
+  checkSameCluster(expected, identityOf(map));
   return map.nodes.filter(({ condition }) => condition === 'up').map(({ id }) => id);
 }

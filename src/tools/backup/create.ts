@@ -13,11 +13,12 @@ import { isRingraftError, pause, RingraftError, TokenBucket } from '../../base/i
 import type { RingraftClient } from '../../client/direct/index.js';
 import { Catalog } from './catalog.js';
 import { chooseBase, noBase } from './choose-base.js';
+import { isAnotherCluster } from './cluster-identity.js';
 import { type ContentsParts, copyContents } from './contents.js';
 import { DamagedCheckpoint, LostCheckpoint } from './copying.js';
 import type { Cut } from './cut.js';
 import { encodeJson, idsIn, type Manifest, manifestOf, unfinishedIn } from './manifest.js';
-import { type MomentParts, releaseCut, takeMoment } from './moment.js';
+import { fetchSource, type MomentParts, releaseCut, takeMoment } from './moment.js';
 import { type PlaintextParts, refusePlaintext } from './plaintext.js';
 import { ignoreDenied, removeBackup, Unfinished } from './unfinished.js';
 
@@ -92,6 +93,7 @@ async function findUnfinished({
     const unfinished = await Unfinished.find(store, id).catch((error: unknown) => void ignoreDenied(error));
     // A backup of another cluster is left alone: it may be in progress.
     if (unfinished?.manifest.cluster !== cluster) continue;
+    if (isAnotherCluster(unfinished.manifest, await fetchSource({ client, cluster }))) continue;
     if (!(await unfinished.isLeft(clock))) continue;
     const isWanted = !isFull || unfinished.manifest.bases === undefined;
     if (isWanted && (await hasCopies(client, unfinished.cut))) return (await Unfinished.find(store, id)) ?? unfinished;
@@ -139,8 +141,8 @@ class LostFile extends RingraftError {
 }
 
 async function begin(parts: CreateParts): Promise<Unfinished> {
-  const { cluster, store, isFull = false, over = [] } = parts;
-  const chosen = isFull ? noBase : await chooseBase(store, cluster);
+  const { store, isFull = false, over = [] } = parts;
+  const chosen = isFull ? noBase : await chooseBase(store, await fetchSource(parts));
   const { manifest, cut } = await takeMoment(parts, { ...chosen, over: [...chosen.over, ...over] });
   return beginFiles(parts, manifest, cut);
 }

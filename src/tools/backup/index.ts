@@ -1,6 +1,8 @@
 export { Archive, type ArchivedPoint } from './archive.js';
 export { Catalog, type Fault, type KnownBackup } from './catalog.js';
 export { type Chain, openChain } from './chain.js';
+export { type Candidate, type ClusterChoice, chooseCluster } from './choose-cluster.js';
+export { type BackupCluster, clustersIn, selectorOf } from './clusters.js';
 export { type BackupProgress, createBackup } from './create.js';
 export { type Gap, gapsIn } from './gaps.js';
 export { createLevelOneBackup, hasOrdinaryBackups } from './level-one.js';
@@ -8,7 +10,7 @@ export { bytesIn, findBackup, keysIn, type Manifest, type MissingRange } from '.
 export { type FoundChain, findChain, findMoment } from './moments.js';
 export { refusePlaintext } from './plaintext.js';
 export { type Point, pointsIn, reachablePoints } from './points.js';
-export { pruneBackups, type RetentionPolicy } from './prune.js';
+export { type Pruned, pruneBackups, type RetentionPolicy, removeCluster } from './prune.js';
 export { type PlannedBucket, planRestore, type Restored, type RestoreOptions, restoreBackup } from './restore.js';
 export { restoreSettings } from './settings.js';
 export { verifyLayer, type WrongFile } from './verify.js';

@@ -11,6 +11,7 @@ import { type ShownBucket, shownBucket } from '../../client/admin/index.js';
 import type { ScanItem } from '../../client/direct/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { Catalog, isUnderAnotherKey } from './catalog.js';
+import { checkSameCluster, identityOf } from './cluster-identity.js';
 import { type CreateParts, newId } from './create.js';
 import { FileWriter } from './file-writer.js';
 import { inOrder } from './in-order.js';
@@ -143,9 +144,10 @@ export async function createLevelOneBackup(parts: LevelOneParts): Promise<Manife
   const mark = await startHeartbeat(store, id, clock);
   try {
     const files = await copyBuckets(parts, { id, buckets }, found);
+    checkSameCluster(identityOf(map), identityOf((await parts.client.map()).map));
     const manifest: Manifest = {
       ...{ format: 'ringraft-backup', version: levelOneFormatVersion, consistency: 'one' },
-      ...{ id, cluster, takenAtMs, shards: map.shards.length, revision: found.revision + 1 },
+      ...{ id, cluster, ...identityOf(map), takenAtMs, shards: map.shards.length, revision: found.revision + 1 },
       ...{ buckets, settings: keptSettings(map.settings), files },
       ...(survivors.missing.length > 0 && { missing: survivors.missing }),
       ...(found.leasedLeftOut > 0 && { leasedLeftOut: found.leasedLeftOut }),

@@ -62,6 +62,8 @@ export type Manifest = {
   readonly version: number;
   readonly id: string;
   readonly cluster: string;
+  /** The cluster's random id. Absent below feature level 15, and in backups of release 0.3 and older. */
+  readonly clusterId?: string;
   /** The time of the cut, by the clock of the machine that took the backup. */
   readonly takenAtMs: number;
   readonly shards: number;

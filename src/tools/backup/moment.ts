@@ -3,9 +3,10 @@
  * has to be copied in full.
  */
 import { highest } from '../../base/index.js';
-import { fetchBuckets, type ShownBucket, shownBucket } from '../../client/admin/index.js';
+import { fetchMap, type ShownBucket, shownBucket } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import { generationOf } from '../../protocol/wire/index.js';
+import { type ClusterMap, generationOf, wholeBucket } from '../../protocol/wire/index.js';
+import { anotherClusterReason, checkSameCluster, identityOf, isAnotherCluster } from './cluster-identity.js';
 import { type Cut, type CutParts, takeCut } from './cut.js';
 import { formatVersion, fullFormatVersion, isInterim, type Manifest } from './manifest.js';
 import { keptSettings } from './settings.js';
@@ -14,7 +15,7 @@ const managerMs = 10_000;
 /** The maximum number of cuts taken when the list of buckets changes during a cut. */
 const maxTries = 3;
 
-export type Base = Pick<Manifest, 'id' | 'cut' | 'generation' | 'bases' | 'buckets'>;
+export type Base = Pick<Manifest, 'id' | 'clusterId' | 'cut' | 'generation' | 'bases' | 'buckets'>;
 
 export type ChosenBase = {
   /** Undefined for a full backup. */
@@ -28,25 +29,35 @@ export type ChosenBase = {
 export type MomentParts = Omit<CutParts, 'client'> & { readonly client: RingraftClient; readonly cluster: string };
 export type Moment = { readonly manifest: Omit<Manifest, 'files' | 'id'>; readonly cut: Cut };
 
+const bucketsOf = ({ buckets }: ClusterMap) => buckets.map(wholeBucket).filter(({ isRemoved }) => !isRemoved);
+
+/** Asks the manager, which only a cluster with a majority has. */
+export const fetchSource = async ({ client, cluster }: Pick<MomentParts, 'client' | 'cluster'>) => ({
+  cluster,
+  ...identityOf(await fetchMap(client, managerMs)),
+});
+
 export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promise<Moment> {
   const { client, cluster } = parts;
   for (let tries = 1; ; tries++) {
-    const before = await fetchBuckets(client, managerMs);
-    const { map } = await client.map();
+    const map = await fetchMap(client, managerMs);
+    const identity = identityOf(map);
     const generation = map.recovery === undefined ? undefined : generationOf(map);
-    const usable = inGeneration(chosen, generation);
+    const usable = inGeneration(inCluster(chosen, map), generation);
     const cut = await takeCut({ ...parts, base: usable.base?.cut, over: usable.over });
-    const after = await fetchBuckets(client, managerMs);
+    const after = await fetchMap(client, managerMs);
     // A bucket that was created or removed during the cut may be in some checkpoints and not in others.
-    if (JSON.stringify(before.buckets) !== JSON.stringify(after.buckets) && tries < maxTries) {
+    const hasOtherBuckets = JSON.stringify(bucketsOf(map)) !== JSON.stringify(bucketsOf(after));
+    if (identity.clusterId !== identityOf(after).clusterId || (hasOtherBuckets && tries < maxTries)) {
       releaseCut(client, cut);
+      checkSameCluster(identity, identityOf(after));
       continue;
     }
     const { takenAtMs, copies } = cut;
-    const buckets = before.buckets.map(shownBucket);
+    const buckets = bucketsOf(map).map(shownBucket);
     const manifest = {
       ...{ format: 'ringraft-backup' as const, version: fullFormatVersion },
-      ...{ cluster, cut: cut.name },
+      ...{ cluster, ...identity, cut: cut.name },
       ...(generation !== undefined && { generation }),
       takenAtMs,
       shards: copies.length,
@@ -57,6 +68,12 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
     };
     return { manifest, cut };
   }
+}
+
+function inCluster(chosen: ChosenBase, map: ClusterMap): ChosenBase {
+  const { base } = chosen;
+  if (base === undefined || !isAnotherCluster(base, identityOf(map))) return chosen;
+  return { ...chosen, base: undefined, fullBecause: anotherClusterReason(base) };
 }
 
 /**

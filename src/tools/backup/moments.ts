@@ -33,15 +33,20 @@ const manifestUnlessForeign = (store: Storage, id: string): Promise<Manifest | u
 
 /**
  * Returns the chain of the newest backup or point taken at or before `atMs`. Throws NOT_FOUND if there is none. If that
- * one is damaged or has another encryption key, it also throws, and does not fall back to an older one.
+ * one is damaged or has another encryption key, it also throws, and does not fall back to an older one. The
+ * backups in `excluded` are ignored, with their points.
  */
-export async function findMoment(store: Storage, atMs = Number.POSITIVE_INFINITY): Promise<FoundChain> {
+export async function findMoment(
+  store: Storage,
+  atMs = Number.POSITIVE_INFINITY,
+  excluded?: ReadonlySet<string>,
+): Promise<FoundChain> {
   const names = await store.list('');
   const points = pointsIn(names);
   const found = [
     ...idsIn(names).map((id) => ({ id, point: undefined, atMs: timeOfId(id) })),
     ...points.map((point) => ({ id: point.backup, point, atMs: point.takenAtMs })),
-  ].filter((one) => one.atMs <= atMs || one.atMs === Number.POSITIVE_INFINITY);
+  ].filter((one) => !excluded?.has(one.id) && (one.atMs <= atMs || one.atMs === Number.POSITIVE_INFINITY));
   // Of two backups in the same second, the later one has the greater id and must come first, hence `reverse` below. A
   // backup's first point gives its exact time. A backup without points sorts at the end of its second, and its manifest
   // is checked for the exact time.
@@ -64,7 +69,12 @@ export async function findMoment(store: Storage, atMs = Number.POSITIVE_INFINITY
 }
 
 /** Returns the chain of the backup `id` or, without an id, of the newest backup or point at or before `atMs`. */
-export async function findChain(store: Storage, id: string | undefined, atMs?: number): Promise<FoundChain> {
-  if (id === undefined) return findMoment(store, atMs);
+export async function findChain(
+  store: Storage,
+  id: string | undefined,
+  atMs?: number,
+  excluded?: ReadonlySet<string>,
+): Promise<FoundChain> {
+  if (id === undefined) return findMoment(store, atMs, excluded);
   return { ...(await openChain(store, await findBackup(store, id))), passedOver: [] };
 }

@@ -8,6 +8,7 @@
  * 2. Each point builds on the previous one: `taken` has all points since the new backup was started, in order.
  */
 import type { Storage } from '../backup-targets/index.js';
+import { isAnotherCluster } from './cluster-identity.js';
 import type { Cut } from './cut.js';
 import type { Manifest } from './manifest.js';
 import { pointName } from './points.js';
@@ -37,6 +38,8 @@ export async function movePoints(
   let afterMs = backup.takenAtMs;
   for (let at = 0; at < taken.length; at++) {
     const { name, manifest, copies } = taken[at] as TakenPoint;
+    // The log positions of different clusters cannot be compared.
+    if (isAnotherCluster(manifest, backup)) break;
     if (last === undefined && cut !== undefined && !isAfter(copies, cut)) continue;
     const bytes = await store.get(name);
     // The later points build on the missing one, so they cannot be moved either.

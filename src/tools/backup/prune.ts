@@ -7,13 +7,15 @@
  * 2. A backup is kept while it is a base of one that is kept or being written.
  * 3. A damaged backup does not displace an intact one.
  * 4. Backups with another encryption key are neither counted nor removed.
+ * 5. If there are several clusters, each keeps its latest restore points, however old: it may be a lost cluster.
  */
 import { append, type Clock, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
 import { Catalog, isUnderAnotherKey, type KnownBackup } from './catalog.js';
+import { type BackupCluster, clustersIn, groupByCluster, selectCluster } from './clusters.js';
 import { isId, readManifest } from './manifest.js';
 import { timeOfId } from './moments.js';
-import { pointsIn } from './points.js';
+import { type Point, pointsIn } from './points.js';
 import { type Removed, removeOld } from './removal.js';
 import { isBeingWritten } from './unfinished.js';
 
@@ -60,9 +62,29 @@ function keptOf(backups: readonly KnownBackup[], keeping: RetentionPolicy): read
 const isUntouchable = (one: KnownBackup): boolean =>
   isUnderAnotherKey(one) || (one.manifest === undefined ? !isId(one.id) : one.manifest.consistency === 'one');
 
-const clustersIn = (known: readonly KnownBackup[]): readonly string[] => [
-  ...new Set(known.flatMap((one) => (one.manifest === undefined || isUntouchable(one) ? [] : [one.manifest.cluster]))),
-];
+const idsOf = ({ backups }: BackupCluster): ReadonlySet<string> => new Set(backups.map(({ id }) => id));
+
+function prunableOf(cluster: BackupCluster, known: readonly KnownBackup[]): readonly KnownBackup[] {
+  const ids = idsOf(cluster);
+  return known.filter((one) => ids.has(one.id) && !isUntouchable(one));
+}
+
+/**
+ * Returns the first backup of each cluster that only its low revision tells apart from the cluster before it. Without
+ * that backup the two could later pass for one.
+ */
+const boundariesOf = (clusters: readonly BackupCluster[]): readonly string[] =>
+  clusters.flatMap(({ name, id, backups }, at) => {
+    const previous = clusters.slice(0, at).findLast((other) => other.name === name);
+    return previous === undefined || (previous.id && id) ? [] : (backups[0]?.id ?? []);
+  });
+
+/** Returns the backups that have points later than the cluster's newest intact backup. */
+function withLatestPoints(backups: readonly KnownBackup[], points: readonly Point[]): readonly string[] {
+  const sinceMs = backups.findLast(({ fault }) => fault === undefined)?.manifest?.takenAtMs ?? 0;
+  const later = new Set(points.filter(({ takenAtMs }) => takenAtMs > sinceMs).map(({ backup }) => backup));
+  return backups.map(({ id }) => id).filter((id) => later.has(id));
+}
 
 /** A backup that has lost its manifest may belong to any cluster. */
 const hasLostManifest = ({ manifest, fault }: KnownBackup): boolean =>
@@ -86,17 +108,16 @@ export function chooseOld(
   known: readonly KnownBackup[],
   keeping: RetentionPolicy,
   needed: ReadonlySet<string> = new Set(),
+  clusters = groupByCluster(known),
 ): { readonly chosen: ReadonlySet<string>; readonly old: readonly string[] } {
   const ours = known.filter((one) => !isUntouchable(one));
-  const clusters = clustersIn(known);
-  const chosen = new Set([...needed, ...known.filter(isUntouchable).map(({ id }) => id)]);
-  for (const cluster of clusters) {
-    const backups = ours.filter(
-      (one) => hasLostManifest(one) || (one.manifest !== undefined && one.manifest.cluster === cluster),
-    );
+  const chosen = new Set([...needed, ...boundariesOf(clusters), ...known.filter(isUntouchable).map(({ id }) => id)]);
+  const prunable = clusters.map((cluster) => new Set(prunableOf(cluster, known))).filter(({ size }) => size > 0);
+  for (const own of prunable) {
+    const backups = ours.filter((one) => hasLostManifest(one) || own.has(one));
     for (const id of keptOfCluster(backups, keeping)) chosen.add(id);
   }
-  if (clusters.length === 0) for (const { id } of ours.filter(hasLostManifest)) chosen.add(id);
+  if (prunable.length === 0) for (const { id } of ours.filter(hasLostManifest)) chosen.add(id);
   const last = known.at(-1);
   if (last?.fault?.kind === 'unfinished') chosen.add(last.id);
   const kept = new Set(chosen);
@@ -112,6 +133,8 @@ export type Pruned = Removed & {
   readonly old: readonly string[];
   /** The backups that are kept, but that this command could not restore. */
   readonly faulty: readonly KnownBackup[];
+  /** The clusters with the backups that they keep. */
+  readonly clusters: readonly BackupCluster[];
 };
 
 /** The minimum retention of restore points, because a running `backup archive` needs its recent points. */
@@ -143,14 +166,18 @@ function refuseUnknown(known: readonly KnownBackup[]): void {
  * Verifies the checksums of each cluster's backups, from the newest back to the first intact one. Sizes alone do not
  * reveal a changed byte.
  */
-async function verifyNewest(catalog: Catalog, listed: readonly KnownBackup[]): Promise<readonly KnownBackup[]> {
+async function verifyNewest(
+  catalog: Catalog,
+  listed: readonly KnownBackup[],
+  clusters: readonly BackupCluster[],
+): Promise<readonly KnownBackup[]> {
   const read = new Map<string, KnownBackup>();
-  const open = new Set(clustersIn(listed));
-  for (const one of listed.toReversed()) {
-    if (one.manifest === undefined || isUntouchable(one) || !open.has(one.manifest.cluster)) continue;
-    const checked = await catalog.checked(one.id, 'contents');
-    read.set(one.id, checked);
-    if (checked.fault === undefined) open.delete(one.manifest.cluster);
+  for (const cluster of clusters) {
+    for (const { id } of prunableOf(cluster, listed).toReversed()) {
+      const checked = await catalog.checked(id, 'contents');
+      read.set(id, checked);
+      if (checked.fault === undefined) break;
+    }
   }
   const known = listed.map((one) => read.get(one.id) ?? one);
   refuseUnknown(known);
@@ -179,18 +206,23 @@ export async function pruneBackups(
   const catalog = await Catalog.open(store);
   const listed = await catalog.all();
   refuseUnknown(listed);
+  const clusters = await clustersIn(store, catalog);
   const points = pointsIn(catalog.names);
   const sinceMs = clock.wallMs() - Math.max(minPointRetentionMs, pointsMs ?? 0);
   const needed = new Set(points.filter(({ takenAtMs }) => takenAtMs >= sinceMs).map(({ backup }) => backup));
   const untouchable = new Set(listed.filter(isUntouchable).map(({ id }) => id));
   const planFor = (known: readonly KnownBackup[]) => {
-    const { chosen, old } = chooseOld(known, keeping, needed);
+    const latest =
+      clusters.length > 1 ? clusters.flatMap((one) => withLatestPoints(prunableOf(one, known), points)) : [];
+    const spared = new Set([...needed, ...latest]);
+    const { chosen, old } = chooseOld(known, keeping, spared, clusters);
     // A point needs the earlier points on the same backup, so they are kept or removed together.
-    const keptOn = new Set([...old, ...untouchable, ...(pointsMs === undefined ? chosen : needed)]);
+    const keptOn = new Set([...old, ...untouchable, ...(pointsMs === undefined ? chosen : spared)]);
     return { old, oldPoints: points.filter(({ backup }) => !keptOn.has(backup)) };
   };
   const first = planFor(listed);
-  const known = first.old.length + first.oldPoints.length === 0 ? listed : await verifyNewest(catalog, listed);
+  const known =
+    first.old.length + first.oldPoints.length === 0 ? listed : await verifyNewest(catalog, listed, clusters);
   for (const id of await idsInUse(store, known, clock)) needed.add(id);
   const { old, oldPoints } = planFor(known);
   const chosen = known.filter(({ id }) => old.includes(id));
@@ -200,5 +232,24 @@ export async function pruneBackups(
   const faulty = known.filter(
     ({ id, fault }) => fault !== undefined && fault.kind !== 'unfinished' && !old.includes(id),
   );
-  return { ...removed, old, faulty };
+  const left = clusters.map((one) => ({ ...one, backups: one.backups.filter(({ id }) => !old.includes(id)) }));
+  return { ...removed, old, faulty, clusters: left };
+}
+
+/** Removes all backups of one cluster. Throws CONFLICT unless another cluster has an intact one. */
+export async function removeCluster(store: Storage, selector: string, isReal: boolean): Promise<Pruned> {
+  const catalog = await Catalog.open(store);
+  const known = await catalog.all();
+  refuseUnknown(known);
+  const clusters = await clustersIn(store, catalog);
+  const selected = selectCluster(clusters, selector);
+  const ids = idsOf(selected);
+  if (!known.some(({ id, fault }) => fault === undefined && !ids.has(id))) {
+    const message = `cannot remove cluster ${selector}: no intact backup would be left. Back up the current cluster first`;
+    throw new RingraftError('CONFLICT', message);
+  }
+  const old = [...ids];
+  const chosen = known.filter(({ id }) => ids.has(id));
+  const removed = isReal ? await removeOld(store, chosen, []) : { backups: old, points: 0, refusals: [] };
+  return { ...removed, old, faulty: [], clusters: clusters.filter((one) => one !== selected) };
 }

@@ -69,7 +69,7 @@ type Wanted = {
  * Whether a bucket holds user data. Temporary buckets do not. Nor does the bucket with the mirrors' positions, because
  * those are valid only for the original buckets.
  */
-const isOfUsers = (name: string): boolean => !isInterim(name) && name !== mirrorsBucket;
+export const isOfUsers = (name: string): boolean => !isInterim(name) && name !== mirrorsBucket;
 
 const isLeaderless = ({ bucket }: Wanted): boolean => bucket.mode === 'leaderless';
 

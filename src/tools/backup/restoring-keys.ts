@@ -26,7 +26,7 @@ const writeMs = 30_000;
  * have seen revisions that the old cluster assigned after the backup.
  */
 const revisionsPerMs = 100;
-const spareRevisions = 1_000_000;
+export const spareRevisions = 1_000_000;
 const maxFloor = 2 ** 46;
 
 export const floorOf = ({ revision, takenAtMs }: Manifest, nowMs: number): number => {

@@ -132,7 +132,9 @@ t.test('a different history is detected, and backups that others build on are ke
   const { code, stdout, stderr } = await other.kvctl(['backup', 'create', directory, '-o', 'json']);
   t.equal(code, 0);
   t.equal(JSON.parse(stdout.toString()).isFull, true, 'a restored cluster of the same name has another history');
-  t.match(stderr, /does not know what has changed since/);
-  await prune();
+  t.match(stderr, /belongs to another cluster of the same name/);
+  t.same((await prune()).backups, [], 'the last chain of the first cluster stays');
+  const [oldest] = await listBackups(storage);
+  await kvctl(other, 'backup', 'prune', directory, '--remove-cluster', oldest?.manifest?.clusterId ?? '');
   t.equal((await listBackups(storage)).length, 1);
 });

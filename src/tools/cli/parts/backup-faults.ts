@@ -22,12 +22,20 @@ export function warnOfPassedOver(io: Io, { passedOver, backup }: FoundChain): vo
   }
 }
 
-/** If the error concerns the backup files, adds to it the id of a restorable backup taken no later than `atMs`. */
-export async function withOlderBackup(error: unknown, store: Storage, atMs: number): Promise<unknown> {
+/**
+ * If the error concerns the backup files, adds to it the id of a restorable backup taken no later than `atMs`.
+ * `excluded` has the backups of other clusters.
+ */
+export async function withOlderBackup(
+  error: unknown,
+  store: Storage,
+  atMs: number,
+  excluded?: ReadonlySet<string>,
+): Promise<unknown> {
   if (!isRingraftError(error, 'CORRUPT') && !isRingraftError(error, 'CONFIG')) return error;
   // A failure here must not hide the original error.
   const catalog = await Catalog.open(store).catch(() => undefined);
-  const older = await catalog?.newestSound(atMs);
+  const older = await catalog?.newestSound(atMs, excluded);
   if (older === undefined) return error;
   const orPoint = pointsIn(catalog?.names ?? []).length > 0 ? ', or an earlier time with --at' : '';
   const message = `${error.message}. Nothing was restored. For an older backup give --id ${older.id}${orPoint}`;

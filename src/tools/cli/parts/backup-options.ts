@@ -22,11 +22,17 @@ export const withDirectory = (parser: Argv): Argv =>
     });
 
 export const withId = (parser: Argv): Argv =>
-  withDirectory(parser).option('id', {
-    type: 'string',
-    requiresArg: true,
-    describe: 'Backup id from `backup ls` [default: the newest]',
-  });
+  withDirectory(parser)
+    .option('id', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Backup id from `backup ls` [default: the newest]',
+    })
+    .option('from-cluster', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Cluster id from `backup ls`, if the directory holds backups of several clusters',
+    });
 
 export const plaintextOption = {
   type: 'boolean',
@@ -64,6 +70,7 @@ export function fileProgress({ io }: Pick<Context, 'io'>, what: string, chain: C
 export const backupFields = (manifest: Manifest): object => ({
   id: manifest.id,
   cluster: manifest.cluster,
+  ...(manifest.clusterId === undefined ? {} : { clusterId: manifest.clusterId }),
   takenAtMs: manifest.takenAtMs,
   buckets: manifest.buckets.map(({ name }) => name),
   records: keysIn(manifest),

@@ -3,7 +3,7 @@
 import { type Clock, newestFeatureLevel, nodeId, seededRandom, shardId } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/direct/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
-import type { BackupRequest } from '../../../../src/protocol/wire/index.js';
+import type { BackupRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
 import { Archive, type ArchiveParts } from '../../../../src/tools/backup/archive.js';
 import type { CreateParts } from '../../../../src/tools/backup/create.js';
 import { type Chain, createBackup, type Manifest } from '../../../../src/tools/backup/index.js';
@@ -45,6 +45,10 @@ export class ScriptedCluster {
   private nowMs = Date.parse('2026-12-18T10:00:00Z');
   /** Above 0 if the cluster map comes from a forced recovery. */
   generation = 0;
+  /** Without an id, the backups are like those of release 0.3. */
+  clusterId: string | undefined;
+  /** Buckets without keys, beside `default`. */
+  moreBuckets: readonly MapBucket[] = [];
   /** Runs before each piece of a copy is served. */
   onRead: () => Promise<void> = async () => {};
 
@@ -63,11 +67,18 @@ export class ScriptedCluster {
     },
   };
 
+  private get map() {
+    const { generation, clusterId } = this;
+    return {
+      ...{ ...map, replication: 3, buckets: [...map.buckets, ...this.moreBuckets] },
+      ...(generation > 0 && { recovery: { generation } }),
+      ...(clusterId !== undefined && { lineage: { cluster: clusterId, buckets: {}, removed: [] } }),
+    };
+  }
+
   private readonly client = {
-    map: async () => ({
-      map: { ...map, replication: 3, ...(this.generation > 0 && { recovery: { generation: this.generation } }) },
-    }),
-    manage: async () => ({ map }),
+    map: async () => ({ map: this.map }),
+    manage: async () => ({ map: this.map }),
     askForBackup: (_node: string, request: BackupRequest) => this.respond(request),
   } as unknown as RingraftClient;
 
@@ -93,6 +104,14 @@ export class ScriptedCluster {
     for (const key of lostKeys) if (shardOf(key) === shard) this.writes.delete(key);
     for (const { knownTo } of this.cuts.values()) knownTo.delete(shard);
     this.revision += 2 ** 32;
+  }
+
+  /** Loses all data, and continues as a new cluster of the same name. */
+  replace(clusterId: string | undefined, revision = 0): void {
+    this.clusterId = clusterId;
+    this.revision = revision;
+    this.writes.clear();
+    for (const { knownTo } of this.cuts.values()) knownTo.clear();
   }
 
   skip(durationMs: number): void {
@@ -146,6 +165,7 @@ export class ScriptedCluster {
       return { cut: held.map((shard) => ({ ...shard, index, nodeId: node })) };
     }
     if (request.op === 'copyPart') return this.piece(request);
+    if (request.op === 'mergedKeys') return { piece: { records: 0 }, lines: Buffer.alloc(0) };
     if (request.op !== 'copies') return {};
     const cut = this.cuts.get(request.cut);
     const base = this.cuts.get(request.base ?? '');

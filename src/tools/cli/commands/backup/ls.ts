@@ -4,12 +4,14 @@ import { counted, formatBytes, formatCount, formatTime } from '../../../../base/
 import {
   bytesIn,
   Catalog,
+  clustersIn,
   gapsIn,
   type KnownBackup,
   keysIn,
   type Point,
   pointsIn,
   reachablePoints,
+  selectorOf,
 } from '../../../backup/index.js';
 import type { Sizes } from '../../../backup-targets/index.js';
 import { colorsFor, exitCodes, json, type Row, table, write } from '../../../terminal/index.js';
@@ -82,7 +84,8 @@ export const ls: Command = {
       .example('$0 backup ls /backups', 'a backup that builds on another is incremental')
       .example('$0 backup ls /backups -o json', 'include the bucket names'),
   async run({ io, args: { output } }, args) {
-    const catalog = await Catalog.open(storageIn({ io }, args));
+    const store = storageIn({ io }, args);
+    const catalog = await Catalog.open(store);
     const { names, sizes } = catalog;
     const known = withPoints(await catalog.all(), pointsIn(names), sizes);
     for (const { manifest } of known) warnOfLevelOne(io, manifest);
@@ -92,8 +95,19 @@ export const ls: Command = {
       return exitCodes.ok;
     }
     const hasProblems = known.some((one) => problemOf(one) !== '');
-    const rows = known.map((one) => (hasProblems ? [...rowOf(one), problemOf(one)] : rowOf(one)));
-    const shown = hasProblems ? [...columns, { name: 'PROBLEM' }] : columns;
+    const clusters = await clustersIn(store, catalog);
+    const selectors = new Map(clusters.flatMap((one) => one.backups.map(({ id }) => [id, selectorOf(one)] as const)));
+    const hasIds = clusters.length > 1 || clusters[0]?.id !== undefined;
+    const rows = known.map((one) => [
+      ...rowOf(one),
+      ...(hasIds ? [selectors.get(one.id) ?? ''] : []),
+      ...(hasProblems ? [problemOf(one)] : []),
+    ]);
+    const shown = [
+      ...columns,
+      ...(hasIds ? [{ name: 'CLUSTER ID' }] : []),
+      ...(hasProblems ? [{ name: 'PROBLEM' }] : []),
+    ];
     await write(io.out, table(shown, rows, colorsFor(io.out, io.env)));
     for (const { fromMs, toMs } of gaps.slice(-shownGaps)) {
       io.err.write(`kvctl: no point in time between ${formatTime(fromMs)} and ${formatTime(toMs)}\n`);

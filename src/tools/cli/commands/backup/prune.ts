@@ -1,10 +1,18 @@
 /** kvctl backup prune: deletes old backups according to a retention policy. */
 
 import { afterEffect, RingraftError } from '../../../../base/index.js';
-import { counted, parseCount, parseDuration } from '../../../../base/text/index.js';
-import { pruneBackups, type RetentionPolicy } from '../../../backup/index.js';
+import { counted, formatTime, parseCount, parseDuration } from '../../../../base/text/index.js';
+import {
+  type BackupCluster,
+  type Pruned,
+  pruneBackups,
+  type RetentionPolicy,
+  removeCluster,
+  selectorOf,
+} from '../../../backup/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
 import { faultLabels } from '../../parts/backup-faults.js';
 import { storageIn, withDirectory } from '../../parts/backup-options.js';
 
@@ -26,6 +34,31 @@ function keepingIn(args: Arguments, pointsMs: number | undefined): RetentionPoli
   throw new RingraftError('BAD_REQUEST', 'all backups would go: say what stays, as --keep 7');
 }
 
+function runPrune({ io, clock }: Pick<Context, 'io' | 'clock'>, args: Arguments, isReal: boolean): Promise<Pruned> {
+  const store = storageIn({ io }, args);
+  const selector = optionalText(args, 'removeCluster');
+  if (selector === undefined) {
+    const given = optionalText(args, 'points');
+    const pointsMs = given === undefined ? undefined : parseDuration(given);
+    return pruneBackups(store, keepingIn(args, pointsMs), { isReal, clock, pointsMs });
+  }
+  const other = ['points', ...Object.values(options).map(([name]) => name)].find((name) => args[name] !== undefined);
+  if (other === undefined) return removeCluster(store, selector, isReal);
+  throw new RingraftError('BAD_REQUEST', `--remove-cluster cannot be combined with --${other}. Run them separately`);
+}
+
+/** Empty unless clusters share a name. All but one of those are probably gone, and their backups never age out. */
+function keptClustersNote(clusters: readonly BackupCluster[]): string {
+  const lines = clusters
+    .filter((one) => clusters.some((other) => other !== one && other.name === one.name))
+    .map((one) => {
+      const newest = formatTime(one.backups.at(-1)?.takenAtMs ?? 0);
+      return `  ${selectorOf(one)}  ${one.name}, ${counted(one.backups.length, 'backup')}, the newest from ${newest}\n`;
+    });
+  const advice = 'To delete those of a cluster that you no longer need, use --remove-cluster ID';
+  return lines.length === 0 ? '' : `kvctl: keeping backups of ${lines.length} clusters. ${advice}:\n${lines.join('')}`;
+}
+
 export const prune: Command = {
   command: 'prune <directory>',
   describe: 'Delete old and unfinished backups',
@@ -41,21 +74,18 @@ export const prune: Command = {
         describe:
           'Retention period for the restore points of an archive, such as 2d [default: as long as the preceding backup]',
       })
+      .option('remove-cluster', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Delete all backups of the cluster with this id from `backup ls`',
+      })
       .example('$0 backup prune /backups --keep 7', 'keep the last seven')
       .example('$0 backup prune /backups --daily 7 --weekly 5 --monthly 12', 'keep daily, weekly and monthly backups');
   },
+  typedOnly: ['remove-cluster'],
   async run({ io, clock, args: { output } }, args) {
     const isReal = !flag(args, 'dryRun');
-    const given = optionalText(args, 'points');
-    const pointsMs = given === undefined ? undefined : parseDuration(given);
-    const options = { isReal, clock, pointsMs };
-    const {
-      backups: removed,
-      old,
-      points,
-      refusals,
-      faulty,
-    } = await pruneBackups(storageIn({ io }, args), keepingIn(args, pointsMs), options);
+    const { backups: removed, old, points, refusals, faulty, clusters } = await runPrune({ io, clock }, args, isReal);
     const what = [...removed, ...(points === 0 ? [] : [counted(points, 'point')])];
     const verb = isReal ? ['is gone', 'are gone'] : ['would go', 'would go'];
     const lines =
@@ -70,6 +100,7 @@ export const prune: Command = {
       if (fault !== undefined)
         io.err.write(`kvctl: ${id} stays, and does not count (${faultLabels[fault.kind]}): ${fault.reason}\n`);
     }
+    io.err.write(keptClustersNote(clusters));
     if (refusals.length === 0) return exitCodes.ok;
     const summary = 'these stay with what they build on, since the storage refused to delete them:';
     const error = new RingraftError('DENIED', [summary, ...refusals.map(({ message }) => message)].join('\n'));

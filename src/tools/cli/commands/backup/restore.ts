@@ -8,6 +8,7 @@ import { counted, parseLatestTime } from '../../../../base/text/index.js';
 import type { ClusterSettings } from '../../../../protocol/wire/index.js';
 import {
   type Chain,
+  chooseCluster,
   type FoundChain,
   findChain,
   type Manifest,
@@ -22,6 +23,7 @@ import type { Storage } from '../../../backup-targets/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, flag, optionalText } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { severalClustersMessage } from '../../parts/backup-clusters.js';
 import { warnOfPassedOver, withOlderBackup } from '../../parts/backup-faults.js';
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
 import { settingsLine } from '../../parts/cluster-settings.js';
@@ -81,10 +83,16 @@ function announce({ io, cluster }: Context, chain: FoundChain, isDryRun: boolean
   if (manifest.cluster !== cluster) io.err.write(`backup ${manifest.id} is of cluster ${manifest.cluster}\n`);
 }
 
-type Job = { readonly store: Storage; readonly chain: Chain; readonly options: RestoreOptions };
+type Job = {
+  readonly store: Storage;
+  readonly chain: Chain;
+  readonly options: RestoreOptions;
+  /** The backups of other clusters. */
+  readonly excluded: ReadonlySet<string>;
+};
 
-const failureOfCheck = (error: unknown, { store, chain }: Job): Promise<unknown> =>
-  withOlderBackup(error, store, chain.newest.manifest.takenAtMs - 1);
+const failureOfCheck = (error: unknown, { store, chain, excluded }: Job): Promise<unknown> =>
+  withOlderBackup(error, store, chain.newest.manifest.takenAtMs - 1, excluded);
 
 async function runDry(context: Context, job: Job): Promise<number> {
   const { io, signal } = context;
@@ -194,11 +202,18 @@ export const restore: Command = {
       ...{ bucket, as, replaces: flag(args, 'replace') },
       prefix: prefix === undefined ? undefined : context.key(prefix),
     };
-    const chain = await findChain(store, id, atMs).catch(async (error: unknown) => {
-      throw id === undefined ? await withOlderBackup(error, store, atMs) : error;
+    const selector = optionalText(args, 'fromCluster');
+    const choice = await chooseCluster(store, { target: context.cluster, selector, backupId: id, bucket, atMs });
+    if (choice.isInDoubt) {
+      throw new RingraftError('CONFLICT', severalClustersMessage(choice, 'Nothing was restored. Choose a cluster'));
+    }
+    if (choice.candidates.length > 1) context.warn(severalClustersMessage(choice, 'Using the last of these'));
+    const { excluded } = choice;
+    const chain = await findChain(store, id, atMs, excluded).catch(async (error: unknown) => {
+      throw id === undefined ? await withOlderBackup(error, store, atMs, excluded) : error;
     });
     const isDryRun = flag(args, 'dryRun');
-    const job = { store, chain, options };
+    const job = { store, chain, options, excluded };
     checkBucketOption(context, job);
     announce(context, chain, isDryRun);
     return isDryRun ? runDry(context, job) : runReal(context, job, bucket === undefined && args.settings !== false);

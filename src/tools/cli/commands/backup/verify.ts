@@ -2,9 +2,10 @@
 
 import { append } from '../../../../base/index.js';
 import { counted } from '../../../../base/text/index.js';
-import { findChain, verifyLayer, type WrongFile } from '../../../backup/index.js';
+import { chooseCluster, findChain, verifyLayer, type WrongFile } from '../../../backup/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, optionalText } from '../../frame/command.js';
+import { severalClustersMessage } from '../../parts/backup-clusters.js';
 import { warnOfPassedOver } from '../../parts/backup-faults.js';
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
 import { warnOfLevelOne } from '../../parts/level-one-backup.js';
@@ -18,7 +19,12 @@ export const verify: Command = {
       .example('$0 backup verify /backups --id 2026-12-23T04-30-00Z', 'verify a specific backup'),
   async run({ io, args: { output } }, args) {
     const store = storageIn({ io }, args);
-    const chain = await findChain(store, optionalText(args, 'id'));
+    const backupId = optionalText(args, 'id');
+    const choice = await chooseCluster(store, { backupId, selector: optionalText(args, 'fromCluster') });
+    if (choice.isInDoubt || choice.candidates.length > 1) {
+      io.err.write(`kvctl: ${severalClustersMessage(choice, 'Verifying only the last of these')}\n`);
+    }
+    const chain = await findChain(store, backupId, undefined, choice.excluded);
     warnOfPassedOver(io, chain);
     warnOfLevelOne(io, chain.newest.manifest);
     const progress = fileProgress({ io }, 'verifying', chain);

@@ -1,0 +1,53 @@
+/** Summarizes the data in a backup chain, so that the backups of different clusters can be compared. */
+import { initHash } from '../../protocol/ring/index.js';
+import type { Chain } from './chain.js';
+import { LatestLines } from './latest-lines.js';
+import { bytesIn, type FileContent, type Manifest } from './manifest.js';
+import { passLayer, readLines } from './reading.js';
+import { keyIn, type Line } from './records.js';
+
+/** Up to this compressed size, the data files are read to count the keys exactly. */
+const maxReadBytes = 8 * 1024 * 1024;
+
+export type ChainSummary = {
+  /** The manifest of the newest layer. */
+  readonly manifest: Manifest;
+  readonly keys: number;
+  /** If false, `keys` is an upper bound, because a key may be in several layers. */
+  readonly isExact: boolean;
+  /** The names of the buckets that have records. */
+  readonly bucketsInUse: readonly string[];
+};
+
+const isLiveKey = (line: Line): boolean => line.gone !== true && line.op === undefined && keyIn(line) !== undefined;
+
+/** Throws CORRUPT if a file that it reads is damaged. */
+export async function summarizeChain(chain: Chain): Promise<ChainSummary> {
+  await initHash();
+  const { manifest } = chain.newest;
+  const buckets = new Set<number>(manifest.buckets.map(({ id }) => id));
+  const inUse = new Set<number>();
+  const latest = new LatestLines(chain.length - 1);
+  let keys = 0;
+  let bytes = 0;
+  let hasLeaderless = false;
+  for await (const layer of chain.layers()) {
+    const counted: FileContent[] = layer === chain.newest ? ['keys', 'leases'] : ['keys'];
+    if (!hasLeaderless) counted.push('merging');
+    hasLeaderless ||= layer.manifest.isLedAlone !== true;
+    bytes += bytesIn(layer.manifest);
+    for (const file of layer.manifest.files.filter(({ holds }) => counted.includes(holds))) {
+      for (const id of file.buckets) inUse.add(id);
+      if (bytes > maxReadBytes) {
+        keys += file.records;
+        continue;
+      }
+      for (const line of await readLines(layer, file)) {
+        if (buckets.has(line.bucket) && (file.holds !== 'keys' || latest.take(line)) && isLiveKey(line)) keys++;
+      }
+    }
+    if (bytes <= maxReadBytes) await passLayer(layer, latest, buckets, () => {});
+  }
+  const bucketsInUse = manifest.buckets.filter(({ id }) => inUse.has(id)).map(({ name }) => name);
+  return { manifest, keys, isExact: bytes <= maxReadBytes, bucketsInUse };
+}

@@ -8,7 +8,7 @@
  * 3. Unless the import stops early, every record is counted once in `Stored` or passed to `putAside`.
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
  */
-import { isRingraftError, mapKey, RingraftError } from '../../base/index.js';
+import { isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../../base/index.js';
 import {
   type BatchOperation,
   type KeyClient,
@@ -43,6 +43,21 @@ const batchesInFlight = 4;
 /** Whether the input itself is at fault, so that a retry would fail in the same way. */
 export const isFaultOfInput = (error: unknown): error is RingraftError =>
   isRingraftError(error) && ['TOO_LARGE', 'BAD_REQUEST', 'NOT_UNIQUE'].includes(error.code);
+
+/** Ends when the signal is aborted, even while the input is silent. */
+async function* untilAborted(groups: Groups, signal: AbortSignal): Groups {
+  const iterator = groups[Symbol.asyncIterator]();
+  try {
+    for (;;) {
+      const next = await resultUnlessAborted(iterator.next(), signal);
+      if (next === undefined || next.done) return;
+      yield next.value;
+    }
+  } finally {
+    // A generator closes only after its pending read.
+    await resultUnlessAborted(Promise.resolve(iterator.return?.()), signal);
+  }
+}
 
 export type StoreOptions = {
   readonly timeoutMs: number;
@@ -152,7 +167,7 @@ class Importer {
     let line = 1;
     let unread: { readonly error: unknown } | undefined;
     try {
-      for await (const records of groups) {
+      for await (const records of untilAborted(groups, this.options.signal)) {
         for (const record of records) {
           line = record.line;
           if (this.isOver) break;

@@ -253,6 +253,8 @@ async function store(context: Context, args: Arguments, work: Work, progress: Pr
   const { key: first, groups: records } = isApplication ? await withFirstKey(work.records) : { groups: work.records };
   const bucket = await bucketOf(context, first);
   const merge = bucket?.merging?.kind;
+  // The line to resume from is known only when the writes in flight have ended.
+  context.outlastInterrupt();
   const done = await storeRecords(client, context.args.bucket, records, {
     timeoutMs: Math.max(context.timeoutMs, 30_000),
     signal: io.signal,

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Bundles the compiled code for installation: dist/bin has kvctl, kvd, the fault server, the supervisor of test clusters
+// Bundles the compiled code for installation: dist/bin has kvctl, kvd, the helper programs that they start,
 // and their shared chunks, dist/lib the library, dist/console the pages of the web console, and dist/s3 the AWS SDK.
 //
 // Each bundle is a few files instead of about 300, mostly from libraries. Resolving and linking that many takes half
@@ -171,6 +171,7 @@ const programs = await bundle(
   {
     kvctl: 'dist/src/tools/cli/main.js',
     kvd: 'dist/src/node/main.js',
+    'job-reaper': 'dist/src/tools/cli/job-reaper.js',
     'fault-server': 'dist/src/tools/faults/main.js',
     'test-supervisor': 'dist/src/tools/test-supervisor/main.js',
   },

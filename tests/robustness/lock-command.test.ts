@@ -41,6 +41,9 @@ function begin(name: string, script: string, isAtTerminal: boolean) {
     pids,
     exited: new Promise<number | null>((resolve) => child.on('exit', resolve)),
     prints: (text: string) => until(`the command prints ${text}`, () => output.includes(text)),
+    killAll() {
+      for (const { pid } of runningProcesses()) if (pids().includes(pid)) process.kill(pid, 'SIGKILL');
+    },
     running: () => runningProcesses().filter(({ pid }) => pids().includes(pid)).length,
   };
 }
@@ -94,17 +97,42 @@ t.test('a command that does not exist is named once', async (t) => {
   t.match(stderr, 'cannot spawn nosuchcmd: there is no such file or directory (ENOENT)');
 });
 
-t.test('the command does not survive a KILL of kvctl', async (t) => {
+/** Each script kills kvctl itself, which fixes the moment. `timeout` and `setsid` leave the process group. */
+const killings = {
+  'as the command starts': 'echo pid=$$ ready; kill -KILL $PPID; exec sleep 600',
+  'with children in other groups': `(setsid sleep 600 & echo pid=$!)
+env -i timeout 600 sh -c "echo pid=\\$\\$ ready; kill -KILL $PPID; exec sleep 600" & wait`,
+  'in the grace period': `(trap '' TERM; kill -TERM $PPID; while kill -0 $$; do sleep 0.05; done
+sleep 600 & echo pid=$! ready; kill -KILL $PPID) & wait`,
+};
+
+for (const isAtTerminal of [false, true]) {
+  for (const [at, [when, script]] of Object.entries(killings).entries()) {
+    const name = `${isAtTerminal ? 'terminal' : 'batch'}-${at}`;
+    t.test(`no process survives a KILL of kvctl ${when} (${name})`, withTerminal, async (t) => {
+      const job = begin(name, `trap '' HUP\n${script}`, isAtTerminal);
+      t.teardown(job.killAll);
+      await job.prints('ready');
+      t.ok(await until('its processes have ended', () => job.running() === 0));
+    });
+  }
+}
+
+t.test("no process survives a KILL of kvctl's group", async (t) => {
   const job = begin('killed', family, false);
   await job.prints('ready');
   t.equal(job.running(), 3);
-  // kvctl starts its watchdog after the command, which may be ready by then.
-  await until(
-    'the watchdog runs',
-    () => runningProcesses().filter(({ parent }) => parent === job.child.pid).length >= 2,
-  );
-  job.child.kill('SIGKILL');
+  process.kill(-(job.child.pid as number), 'SIGKILL');
   await until('its processes have ended', () => job.running() === 0);
+});
+
+t.test('a command that dies of USR2 loses its children', async (t) => {
+  const job = begin('signalled', 'sleep 600 & echo pid=$! ready; wait', false);
+  t.teardown(job.killAll);
+  await job.prints('ready');
+  job.child.kill('SIGUSR2');
+  await job.exited;
+  t.equal(job.running(), 0);
 });
 
 t.test('a command reads from the terminal, and gets Ctrl-C', withTerminal, async (t) => {

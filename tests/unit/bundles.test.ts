@@ -30,7 +30,9 @@ function loadedBy(name: string, isLateWanted: boolean): { files: ReadonlySet<str
   const packages = new Set<string>();
   for (const path of files) {
     const { eager, late } = importsOf(path);
-    for (const target of [...eager, ...(isLateWanted ? late : [])]) {
+    // The entry point of kvd always imports the program, after it has installed a signal handler.
+    const followsLate = isLateWanted || path === join(directory, 'kvd.js');
+    for (const target of [...eager, ...(followsLate ? late : [])]) {
       if (target.startsWith('.')) files.add(join(dirname(path), target));
       else if (!target.startsWith('node:') && !builtinModules.includes(target)) packages.add(target);
     }
@@ -80,7 +82,7 @@ test('kvd loads the OpenTelemetry SDK only on demand', (t) => {
 });
 
 test('no file of an earlier bundle remains', (t) => {
-  const programs = ['kvctl.js', 'kvd.js', 'fault-server.js', 'test-supervisor.js'];
+  const programs = ['kvctl.js', 'kvd.js', 'job-reaper.js', 'fault-server.js', 'test-supervisor.js'];
   const wanted = new Set([
     ...programs.flatMap((name) => [...loadedBy(name, true).files]),
     join(directory, 'LICENSES.txt'),

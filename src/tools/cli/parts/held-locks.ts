@@ -69,8 +69,10 @@ function passSignals(pass: (signal: NodeJS.Signals) => void): () => void {
 /** Resolves with the command's exit code as a shell reports it, or with the conflict exit code if the lock was lost. */
 export async function runWhileHeld(context: Context, held: Held, words: readonly string[]): Promise<number> {
   const { io, args } = context;
+  // Ctrl-C may have come while the lock was being granted.
+  if (context.signal.aborted) return exitCodes.interrupted;
   const variables = { KV_LOCK: held.name, KV_FENCING: String(held.fencing), KV_BUCKET: args.bucket };
-  const job = new Job(words, io.env, variables);
+  const job = new Job(words, { ...io.env, ...variables });
   const restore = passSignals((signal) => {
     // A terminal sends SIGINT and SIGQUIT to the command directly, so kvctl does not forward them. They still count as
     // a request to end the job, because a shell's background processes ignore them.

@@ -31,8 +31,6 @@ export const runningProcesses = (): readonly ProcessRow[] =>
     return state.startsWith('Z') ? [] : [{ pid: Number(pid), parent: Number(parent), group: Number(group) }];
   });
 
-/** Whether the process was started with all these environment variables. Always false without /proc. */
-export function hasVariables(pid: number, variables: Readonly<Record<string, string>>): boolean {
-  const environment = procFile(pid, 'environ').split('\0');
-  return Object.entries(variables).every(([name, value]) => environment.includes(`${name}=${value}`));
-}
+/** Whether the process was started with this environment variable. Always false without /proc. */
+export const hasVariable = (pid: number, name: string): boolean =>
+  `\0${procFile(pid, 'environ')}`.includes(`\0${name}=`);

@@ -181,3 +181,18 @@ t.test('no kind of backup puts plain text beside an encrypted one unless request
   const { backups } = JSON.parse(await kvctl(cluster, 'backup', 'ls', secret, '--key-file', keyFile, '-o', 'json'));
   t.match(backups, [{ state: 'ok' }, { state: 'plaintext' }, { state: 'plaintext' }]);
 });
+
+t.test('the backup of a new, empty cluster does not hide that of the lost one', async (t) => {
+  const shared = join(cluster.directory, 'shared');
+  const fresh = await readyCluster(t, { inProcess: true, nodes: 1, shards: 1 });
+  const backUp = async (on: TestCluster) => JSON.parse(await kvctl(on, 'backup', 'create', shared, '-o', 'json'));
+  const [lost, empty] = [await backUp(cluster), await backUp(fresh)];
+  const listing = new RegExp(`${lost.clusterId} .* [1-9][\\d,]* keys\\n.*${empty.clusterId} .* 0 keys`);
+  t.match(await fresh.kvctl(['backup', 'restore', shared]), { code: 4, stderr: listing });
+  t.match(await fresh.kvctl(['backup', 'verify', shared]), { code: 0, stderr: listing });
+  t.match(await fresh.kvctl(['backup', 'prune', shared, '--keep', '1']), { code: 0, stderr: /--remove-cluster/ });
+  t.match(await kvctl(fresh, 'backup', 'ls', shared), lost.clusterId);
+  await kvctl(fresh, 'backup', 'restore', shared, 'bank', '--from-cluster', lost.clusterId);
+  t.equal(await scannedText(fresh, 'bank'), await scannedText(cluster, 'bank'));
+  t.equal(await kvctl(fresh, 'backup', 'prune', shared, '--remove-cluster', empty.clusterId), `${empty.id} is gone\n`);
+});

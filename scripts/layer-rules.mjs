@@ -344,6 +344,7 @@ const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools|harness)\/
 /** Composition roots, which assemble a program, and the modules that each may import. */
 export const roots = {
   'src/node/main.ts': nodeModules,
+  'src/node/kvd.ts': nodeModules,
   'src/node/run-node.ts': nodeModules,
   'src/node/serve.ts': nodeModules,
   'src/node/services.ts': nodeModules,

@@ -16,12 +16,13 @@ export type MultiProcessParts = {
   readonly cluster: string;
   readonly stopping: AbortSignal;
   readonly openPages: (pages: Pages) => Promise<void>;
+  readonly onHangUp: (action: () => void) => void;
 };
 
 /** Resolves with the overall exit code. */
 export async function runMultiProcess(
   members: readonly Member[],
-  { logger, cluster, stopping, openPages }: MultiProcessParts,
+  { logger, cluster, stopping, openPages, onHangUp }: MultiProcessParts,
 ): Promise<number> {
   const startChild = (member: Member, events: ChildEvents): Child => forkChild(member, events, logger);
   const supervisor = new Supervisor({ clock: systemClock, logger, startChild }, members);
@@ -29,6 +30,7 @@ export async function runMultiProcess(
   if (stopping.aborted) supervisor.stop();
   stopping.addEventListener('abort', () => supervisor.stop());
   process.on('exit', () => supervisor.kill());
+  onHangUp(() => supervisor.reload());
   return supervisor.run();
 }
 

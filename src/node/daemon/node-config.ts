@@ -1,4 +1,6 @@
 /** Loads a kvd's configuration: the file, with overrides from flags and environment variables. */
+import { statSync } from 'node:fs';
+import { RingraftError } from '../../base/index.js';
 import { type ClusterConfig, joinConfig, loadConfig } from '../../protocol/config/index.js';
 import type { DaemonFlags } from './flags.js';
 
@@ -13,4 +15,10 @@ export function configFrom(flags: DaemonFlags, env: Readonly<Record<string, stri
   const options = { overrides, env };
   if (flags.join === undefined) return loadConfig(flags.config ?? defaultConfig, options);
   return joinConfig(flags.config, { ...flags.join, id: flags.node }, options);
+}
+
+/** Like `configFrom`, for a running node. It refuses a pipe, because reading one again could block the node for good. */
+export function rereadConfig(flags: DaemonFlags, env: Readonly<Record<string, string | undefined>>): ClusterConfig {
+  if (flags.config === undefined || statSync(flags.config).isFile()) return configFrom(flags, env);
+  throw new RingraftError('CONFIG', `${flags.config} is not a regular file`);
 }

@@ -1,4 +1,4 @@
-/** Turns termination signals into a graceful stop of kvd. */
+/** Turns termination signals into a graceful stop of kvd, and SIGHUP into a reload. */
 import type { Logger } from '../../base/index.js';
 import { exitCodes } from './exit-codes.js';
 import type { ParentLink } from './parent-link.js';
@@ -23,4 +23,17 @@ export function stopOnSignals(logger: Logger, parent: ParentLink | undefined): A
     process.exit(exitCodes.error);
   });
   return stopping.signal;
+}
+
+/** Returns a function that sets the action for SIGHUP. If a signal has come in the meantime, the action runs at once. */
+export function watchHangUps(): (action: () => void) => void {
+  let isPending = false;
+  let onHangUp = (): void => {
+    isPending = true;
+  };
+  process.on('SIGHUP', () => onHangUp());
+  return (action) => {
+    onHangUp = action;
+    if (isPending) action();
+  };
 }

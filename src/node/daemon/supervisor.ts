@@ -92,6 +92,11 @@ export class Supervisor {
     this.endIfAlone();
   }
 
+  /** Makes every node reload its credentials. A process that has no signal handler yet ends, and is restarted. */
+  reload(): void {
+    if (!this.isStopping) for (const { child } of this.places) child?.signal('SIGHUP');
+  }
+
   /** Kills all children when the supervisor exits abruptly. A hung child would not notice its exit. */
   kill(): void {
     for (const { child } of this.places) child?.signal('SIGKILL');

@@ -1,8 +1,9 @@
 /** Keeps the expiry dates of a node's certificates and logins current, for its status and its log. */
 import type { Clock, Logger, Timer } from '../../base/index.js';
 import { type Credentials, expiryWords, isExpiring, type NodeStatus } from '../wire/index.js';
-import type { Bus } from './bus.js';
+import type { Bus, TlsServer } from './bus.js';
 import { CredentialCheck, mergeCredentials, type NatsLogin, tlsServersOf } from './credential-check.js';
+import { currentLoginOf, type LoginFields } from './reloadable-login.js';
 
 const checkEveryMs = 5000;
 const logEveryMs = 86_400_000;
@@ -28,15 +29,22 @@ export class CredentialWatch {
     private readonly parts: CredentialWatchParts,
     { nats, remotes }: WatchedLogins,
   ) {
-    const { clock, bus } = parts;
-    const { signal } = this.stopping;
-    const own = new CredentialCheck(nats, clock);
-    const others = Object.values(remotes).map((remote) => {
-      const check = new CredentialCheck(remote, clock);
-      return () => check.run(tlsServersOf(remote), signal);
-    });
-    this.checks = [() => own.run(bus.tlsServers ?? [], signal), ...others];
+    const others = Object.values(remotes).map((remote) => this.checkOf(remote, tlsServersOf));
+    this.checks = [this.checkOf(nats, () => parts.bus.tlsServers ?? []), ...others];
     void this.check();
+  }
+
+  /** After a reload the check starts afresh, so it reads the new files and asks every server again. */
+  private checkOf(configured: NatsLogin, serversOf: (login: NatsLogin) => readonly TlsServer[]) {
+    let check: CredentialCheck | undefined;
+    let checked: LoginFields | undefined;
+    return (): Promise<Credentials> => {
+      const current = currentLoginOf(configured);
+      const login = { ...configured, ...current };
+      if (check === undefined || current !== checked) check = new CredentialCheck(login, this.parts.clock);
+      checked = current;
+      return check.run(serversOf(login), this.stopping.signal);
+    };
   }
 
   get status(): Pick<NodeStatus, 'credentials'> {

@@ -13,6 +13,7 @@ export * from './large-responses.js';
 export { LeafLink, type LeafPort } from './leaf-link.js';
 export { LeafPortWatch } from './leaf-port-watch.js';
 export type * from './local-channel.js';
+export { LoginReloader } from './login-reloader.js';
 export { connectNats } from './nats-bus.js';
 export { formatHeaders } from './nats-headers.js';
 export { type NatsOptions, natsLogin, natsOptionNames } from './nats-options.js';

@@ -18,6 +18,7 @@ import type { Bus } from './bus.js';
 import type { NatsLogin } from './credential-check.js';
 import type { NatsConnection } from './nats-connection.js';
 import { dialNats, hasCredentials, isConnection } from './nats-dial.js';
+import { currentLoginOf } from './reloadable-login.js';
 import { type PooledServer, ServerPool } from './server-pool.js';
 
 type Parts = { readonly clock: Clock; readonly logger: Logger; readonly bus: Bus };
@@ -61,7 +62,8 @@ export class LeafPortWatch {
     const { signal } = this.stopping;
     const { shown } = server;
     while (!signal.aborted) {
-      const state = await this.probe(server, this.settings.nats.tls).catch((error: unknown): PortState => {
+      const { tls } = currentLoginOf(this.settings.nats) ?? this.settings.nats;
+      const state = await this.probe(server, tls).catch((error: unknown): PortState => {
         // The CA file is unreadable, or the bus is disconnected. Both are reported elsewhere.
         if (isRingraftError(error)) return 'unknown';
         throw error;

@@ -10,6 +10,7 @@ import { CredentialCheck } from './credential-check.js';
 import { leafAdvice } from './leaf-advice.js';
 import { isLoginRefusal, NatsConnection, NotNatsError, type ServerInfo } from './nats-connection.js';
 import type { NatsOptions } from './nats-options.js';
+import { currentLoginOf } from './reloadable-login.js';
 import { type Secret, seedLine, textOfSecret } from './secret-values.js';
 import { type PooledServer, shuffled } from './server-pool.js';
 
@@ -250,7 +251,9 @@ async function addressesOf(host: string, settings: DialSettings): Promise<readon
 }
 
 /** Throws CONFIG if a file with a secret cannot be read. Any other failure is returned as a `Refusal`. */
-export async function dialNats(server: PooledServer, options: NatsOptions, settings: DialSettings): Promise<Attempt> {
+export async function dialNats(server: PooledServer, given: NatsOptions, settings: DialSettings): Promise<Attempt> {
+  const login = currentLoginOf(given);
+  const options = login === undefined ? given : { ...given, ...login };
   const attempt = await dialInEitherOrder(server, options, settings);
   if (isConnection(attempt) || !settings.isLeaf || attempt.code !== 'DENIED') return attempt;
   if (!hasCredentials(options) || !hasCredentials(server)) return attempt;

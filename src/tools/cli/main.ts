@@ -2,6 +2,7 @@
 /** The entry point and composition root of kvctl. Passes the NATS adapter and the process's streams to `run`. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { isatty } from 'node:tty';
 import { packageRoot } from '../../base/index.js';
 import {
   connect,
@@ -16,6 +17,11 @@ import { run } from './run.js';
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
 
 const echoMs = 500;
+
+/** At a terminal SIGHUP means that it was closed. Elsewhere it asks for a reload, and each connection reads its files anew. */
+function runAsService(): void {
+  if (![0, 1, 2].some(isatty)) process.on('SIGHUP', () => {});
+}
 
 async function main(): Promise<void> {
   const interrupt = new AbortController();
@@ -57,9 +63,12 @@ async function main(): Promise<void> {
   process.exitCode = await run(process.argv.slice(2), io, {
     version,
     outlastInterrupt,
+    runAsService,
     beforeBrokenPipeExit,
     ...adapters,
   });
+  // A pending read of standard input would keep the process alive.
+  if (interrupt.signal.aborted) process.stdin.destroy();
 }
 
 await main();

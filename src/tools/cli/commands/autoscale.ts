@@ -200,6 +200,7 @@ export const autoscale: Command = {
       .example('$0 autoscale --min 3 --max 9 --dry-run', 'show what it would do')
       .example('$0 autoscale --min 3 --max 9 --add ./add.sh --remove ./remove.sh', 'scale between 3 and 9 nodes'),
   async run(context, args) {
+    context.runAsService();
     const policy = policyOf(args);
     const commands = flag(args, 'dryRun') ? undefined : commandsOf(args);
     const seen = await loadPoller(await context.connect(), context.timeoutMs)();

@@ -75,6 +75,7 @@ export const exporter: Command = {
       .example('$0 exporter', `serve http://${defaultAddress}/metrics`)
       .example('$0 exporter --http 0.0.0.0:9717', 'allow scraping from other machines'),
   async run(context, args) {
+    context.runAsService();
     const client = await context.connect();
     const endpoint = await openHttpEndpoint(text(args, 'http'), {
       '/metrics': () => scrape(client, context.timeoutMs),

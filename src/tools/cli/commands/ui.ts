@@ -18,6 +18,7 @@ export const ui: Command = {
       })
       .example('$0 ui', 'print the URL to open; anyone who has it has your permissions'),
   async run(context, args) {
+    context.runAsService();
     const { io, clock, timeoutMs } = context;
     const port = parseId(text(args, 'port'), '--port');
     const client = await context.connect();

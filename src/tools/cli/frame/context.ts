@@ -65,6 +65,8 @@ export type Dependencies = {
   openJetStream(request: Omit<ConnectRequest, 'cluster'>, address: StreamAddress): Promise<JetStreamStream>;
   /** Lifts the time limit that the process has after the first Ctrl-C. */
   outlastInterrupt?(): void;
+  /** Makes the process ignore SIGHUP, unless it runs at a terminal. */
+  runAsService?(): void;
   /** Sets the work that the process finishes before it exits because standard output was closed. */
   beforeBrokenPipeExit?(work: () => Promise<void>): void;
   /** Streams the responses of a watch, starting at the resume token `since`, until the signal is aborted. */
@@ -179,6 +181,11 @@ export class Context {
   /** For a command whose work goes on after Ctrl-C, for as long as it takes. A second Ctrl-C still ends the process. */
   outlastInterrupt(): void {
     this.dependencies.outlastInterrupt?.();
+  }
+
+  /** For a command that runs until it is stopped. systemd does not restart a service that SIGHUP has ended. */
+  runAsService(): void {
+    this.dependencies.runAsService?.();
   }
 
   beforeBrokenPipeExit(work: () => Promise<void>): void {

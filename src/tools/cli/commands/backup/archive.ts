@@ -50,6 +50,7 @@ export const archive: Command = {
       .example('$0 backup archive /backups -o json', 'print each restore point with its lag'),
   typedOnly: ['plaintext'],
   async run(context, args) {
+    context.runAsService();
     const { io, clock, signal, cluster } = context;
     const everyMs = parseDuration(text(args, 'every'));
     if (everyMs < minIntervalMs)

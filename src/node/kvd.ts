@@ -1,0 +1,74 @@
+/** The kvd process: its flags, signals and exit code. */
+import { isRingraftError, messageOf } from '../base/index.js';
+import type { Pages } from '../protocol/metrics/index.js';
+import { LoginReloader } from '../protocol/transport/index.js';
+import {
+  buildLogger,
+  configFrom,
+  daemonUsage,
+  exitCodeOf,
+  exitCodes,
+  keepHeapSmall,
+  membersOf,
+  type NodeView,
+  ParentLink,
+  packageVersion,
+  parseDaemonFlags,
+  rereadConfig,
+  runMultiProcess,
+  stopOnSignals,
+  watchHangUps,
+  youngBufferCollector,
+} from './daemon/index.js';
+import { logFailure, memoryPlanOf, runNode, servePages } from './run-node.js';
+
+async function run(): Promise<void> {
+  const flags = parseDaemonFlags(process.argv.slice(2), process.env);
+  if (flags === 'help') {
+    process.stdout.write(daemonUsage);
+    return;
+  }
+  if (flags === 'version') {
+    process.stdout.write(`${packageVersion()}\n`);
+    return;
+  }
+  const onHangUp = watchHangUps();
+  const config = configFrom(flags, process.env);
+  const parent = ParentLink.ofThisProcess();
+  const members = parent === undefined ? await membersOf(flags, config) : ([parent.member] as const);
+  const [member] = members;
+  const memory = memoryPlanOf(config, member);
+  keepHeapSmall(memory.heap);
+  const format = flags.logFormat ?? (process.stdout.isTTY ? 'pretty' : 'json');
+  const logger = buildLogger({ level: config.log.level, format, node: member.nodeId });
+  const stopping = stopOnSignals(logger, parent);
+  if (members.length > 1) {
+    const openPages = async (pages: Pages): Promise<void> => void (await servePages(flags, pages, logger));
+    const running = runMultiProcess(members, { logger, cluster: config.cluster, stopping, openPages, onHangUp });
+    process.exit(await running.catch((error: unknown) => logFailure(error, logger, stopping)));
+  }
+  const name = `ringraft ${config.cluster} ${member.nodeId} login test`;
+  const logins = new LoginReloader({ logger, name, readConfig: () => rereadConfig(flags, process.env) }, config);
+  onHangUp(() => void logins.reload());
+  const view: NodeView = { isStopping: () => stopping.aborted };
+  parent?.answerFrom(view);
+  await runNode({
+    ...{ flags, config: logins.config, member, memory, logger, stopping, view, parent },
+    onPayload: youngBufferCollector(),
+    // No response may be sent after a fatal error, so the process exits without cleanup and without draining NATS.
+    onFatal: (_, exitCode) => process.exit(exitCode),
+  });
+  process.exit(exitCodes.stopped);
+}
+
+export function runKvd(): void {
+  process.on('unhandledRejection', (error) => {
+    process.stderr.write(`kvd: unexpected: ${error instanceof Error ? error.stack : String(error)}\n`);
+    process.exit(exitCodes.error);
+  });
+
+  run().catch((error: unknown) => {
+    process.stderr.write(`kvd: ${isRingraftError(error) ? `${error.code}: ` : ''}${messageOf(error)}\n`);
+    process.exit(exitCodeOf(error));
+  });
+}

@@ -3,13 +3,16 @@
  * lost one, and a running backup command reaches it over the same connection.
  */
 import { RingraftError } from '../../base/index.js';
-import type { ClusterMap } from '../../protocol/wire/index.js';
+import { type ClusterMap, clusterIdOf } from '../../protocol/wire/index.js';
 import type { Manifest } from './manifest.js';
 
-export type ClusterIdentity = Pick<Manifest, 'clusterId'>;
+export type ClusterIdentity = Pick<Manifest, 'clusterId' | 'foundedAtMs'>;
 
-export const identityOf = ({ lineage }: ClusterMap): ClusterIdentity =>
-  lineage === undefined ? {} : { clusterId: lineage.cluster };
+export function identityOf(map: ClusterMap): ClusterIdentity {
+  const clusterId = clusterIdOf(map);
+  const { foundedAtMs } = map;
+  return { ...(clusterId !== undefined && { clusterId }), ...(foundedAtMs !== undefined && { foundedAtMs }) };
+}
 
 /** A cluster may get an id, when it is upgraded, but never loses or changes one. */
 export const isAnotherCluster = (earlier: ClusterIdentity, later: ClusterIdentity): boolean =>

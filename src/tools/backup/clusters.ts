@@ -5,7 +5,7 @@
  * 1. Backups with different cluster names or ids are never in one group.
  * 2. A chain is in one group, because only the cluster that took a backup knows its changes since then.
  * 3. Where an id is missing, as in backups of release 0.3, consecutive chains of one name are in one group unless the
- *    revision falls between them. A cluster's revision never falls, and a new cluster counts from the start.
+ *    cluster was bootstrapped between them. If that time is unknown, a fall of the revision shows it.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
@@ -29,7 +29,7 @@ const rootOf = ({ id, bases }: Manifest): string => bases?.at(-1) ?? id;
 
 /** A level-one backup knows only the revisions of the keys that it has read, so its revision may be too low. */
 const hasRestarted = (earlier: Manifest, later: Manifest): boolean =>
-  later.consistency !== 'one' && later.revision < earlier.revision;
+  (later.foundedAtMs ?? 0) > earlier.takenAtMs || (later.consistency !== 'one' && later.revision < earlier.revision);
 
 /** `known` is sorted oldest first. `lastPoints` maps a backup's id to the last restore point before the next backup. */
 export function groupByCluster(

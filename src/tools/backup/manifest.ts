@@ -62,8 +62,10 @@ export type Manifest = {
   readonly version: number;
   readonly id: string;
   readonly cluster: string;
-  /** The cluster's random id. Absent below feature level 15, and in backups of release 0.3 and older. */
+  /** The cluster's random id. Absent if it has none yet, and in backups of release 0.3 and older. */
   readonly clusterId?: string;
+  /** When the cluster was bootstrapped, if its map says so. */
+  readonly foundedAtMs?: number;
   /** The time of the cut, by the clock of the machine that took the backup. */
   readonly takenAtMs: number;
   readonly shards: number;

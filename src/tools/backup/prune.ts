@@ -76,7 +76,8 @@ function prunableOf(cluster: BackupCluster, known: readonly KnownBackup[]): read
 const boundariesOf = (clusters: readonly BackupCluster[]): readonly string[] =>
   clusters.flatMap(({ name, id, backups }, at) => {
     const previous = clusters.slice(0, at).findLast((other) => other.name === name);
-    return previous === undefined || (previous.id && id) ? [] : (backups[0]?.id ?? []);
+    const [first] = backups;
+    return previous === undefined || (previous.id && id) || first?.foundedAtMs ? [] : (first?.id ?? []);
   });
 
 /** Returns the backups that have points later than the cluster's newest intact backup. */

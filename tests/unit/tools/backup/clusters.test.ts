@@ -69,6 +69,16 @@ for (const [oldId, newId] of [
   });
 }
 
+test('a backup without an id does not belong to a cluster that was bootstrapped later', async (t) => {
+  const { cluster, backUp, restore, prune } = setUp(t, undefined);
+  cluster.foundedAtMs = (await backUp('a')).takenAtMs + 1;
+  cluster.replace('new');
+  const { id } = await backUp('xy');
+  await backUp('z');
+  t.deepEqual(await prune(), [id]);
+  t.deepEqual(await restore(), [1, 3]);
+});
+
 test('an upgrade, an older kvctl and a forced recovery make no second cluster', async (t) => {
   const { cluster, backUp, restore, prune } = setUp(t, undefined);
   const ids = [];

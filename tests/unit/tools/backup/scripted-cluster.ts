@@ -47,6 +47,7 @@ export class ScriptedCluster {
   generation = 0;
   /** Without an id, the backups are like those of release 0.3. */
   clusterId: string | undefined;
+  foundedAtMs: number | undefined;
   /** Buckets without keys, beside `default`. */
   moreBuckets: readonly MapBucket[] = [];
   /** Runs before each piece of a copy is served. */
@@ -70,7 +71,7 @@ export class ScriptedCluster {
   private get map() {
     const { generation, clusterId } = this;
     return {
-      ...{ ...map, replication: 3, buckets: [...map.buckets, ...this.moreBuckets] },
+      ...{ ...map, replication: 3, foundedAtMs: this.foundedAtMs, buckets: [...map.buckets, ...this.moreBuckets] },
       ...(generation > 0 && { recovery: { generation } }),
       ...(clusterId !== undefined && { lineage: { cluster: clusterId, buckets: {}, removed: [] } }),
     };

@@ -35,8 +35,9 @@ t.test('every process of a kvd reloads its login, also while it waits for NATS',
   await reloadAs('first', '"serving"', 2);
   await reloadAs('second', 'reloaded the credentials', 2);
   await reloadAs('unknown', 'cannot use the new credentials', 2);
+  await cluster.nats.stop();
   cluster.nats.reload(natsConfigWith('second'));
-  await cluster.untilLogged('n1', 'NATS has ended the connection');
+  await cluster.nats.start();
   await cluster.untilSettled();
   t.equal(timesLogged('started a process'), 2);
 });

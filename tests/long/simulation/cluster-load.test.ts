@@ -2,6 +2,7 @@
 import test from '#ava';
 import { leaderOf } from '../../../src/node/cluster/leader-choice.js';
 import { reportEveryMs } from '../../../src/node/cluster/load-reporter.js';
+import { managerSubject } from '../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../../simulation/cluster-scenario.js';
 
 test(
@@ -21,7 +22,7 @@ test(
     }));
     const chosen = () => s.map.shards.find(({ evenLeader }) => evenLeader !== undefined);
     while (chosen() === undefined && s.world.nowMs < 400_000) {
-      await s.ask({
+      const report = JSON.stringify({
         op: 'load',
         node: 'n1',
         periodMs: reportEveryMs,
@@ -30,6 +31,7 @@ test(
         shards,
         sizes: [],
       });
+      s.node('n1').cluster?.bus.publish('client', managerSubject('sim'), Buffer.from(report));
       await s.run(reportEveryMs);
     }
     const shard = chosen();

@@ -196,3 +196,17 @@ test('a stopped follower changes nothing', async (t) => {
   await clock.advance(1000);
   t.deepEqual([epoch(), clock.armed], [1, 0]);
 });
+
+test('at level 15, a change counts only if it names this cluster, or if the whole map of its manager does', async (t) => {
+  const of = (cluster: string, epoch: number) => ({ ...mapAt(epoch), lineage: { cluster, buckets: {}, removed: [] } });
+  const { announce, serve, epoch, confirmed, fatal } = await start(of('own', 1));
+  serve(managerSubject('test'), () => of('other', 9));
+  await announce({ ...changeTo(2), clusterId: 'other' });
+  await announce(changeTo(2));
+  t.deepEqual([epoch(), confirmed, fatal], [1, [], []]);
+  await announce({ ...changeTo(2), clusterId: 'own' });
+  t.is(epoch(), 2);
+  serve(managerSubject('test'), () => of('own', 3));
+  await announce(changeTo(3));
+  t.is(epoch(), 3);
+});

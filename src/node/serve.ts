@@ -27,7 +27,9 @@ import { beginningOf, ClusterNode, foundingMap, isSupersededError, NameClaim, ty
 import {
   type ClaimedDirectory,
   CpuContention,
+  clusterIdIn,
   type DaemonFlags,
+  firstDirectory,
   type Member,
   type MemoryGuard,
   type MemoryPlan,
@@ -236,9 +238,12 @@ function checkMaxPayload(bus: Bus): void {
 
 /** Returns undefined unless this node is an additional process of a multi-process kvd. */
 function siblingOf(context: Context, { notebook }: Storage, bus: () => Bus): Sibling | undefined {
-  const { first, config, clock, logger, stopping } = context;
+  const { first, flags, config, directoryLevel, clock, logger, stopping } = context;
+  const clusterId = async () => directoryLevel.clusterId ?? clusterIdIn(firstDirectory(flags, config));
   const connect = () => connectClient(bus(), { cluster: config.cluster, clock });
-  return first === undefined ? undefined : new Sibling({ clock, logger, stopping, connect, notebook }, context);
+  return first === undefined
+    ? undefined
+    : new Sibling({ clock, logger, stopping, connect, clusterId, notebook }, context);
 }
 
 const ownOrigin = ({ flags, config }: Setting): Origin =>

@@ -40,7 +40,10 @@ for (const level of [14, 15, 16]) {
       const oldId = clusterIdOf(old.map);
       const crossed = new Set<string>();
       s.cluster.network.watch = ({ from, to, lane, message }) => {
-        if (lane !== 'client' && from.startsWith('old-') !== to.startsWith('old-')) crossed.add(message.subject);
+        // The detection of strays listens to their gossip. A response would show that it was processed.
+        const isOverheard = from.startsWith('old-') && message.subject.startsWith('_kv.sim.gossip');
+        if (lane !== 'client' && !isOverheard && from.startsWith('old-') !== to.startsWith('old-'))
+          crossed.add(message.subject);
         return true;
       };
       for (const node of s.cluster.nodes) node.start();

@@ -177,7 +177,7 @@ class ClusterDiscovery {
 
   /** The id of this node's cluster, if that is known to use scoped subjects. */
   private get scope(): string | undefined {
-    return scopeOf(this.parts.directory) ?? this.id.heard;
+    return scopeOf(this.parts.directory);
   }
 
   private isForeignResponse({ founding, clusterId }: FoundingAnswer): boolean {
@@ -191,7 +191,7 @@ class ClusterDiscovery {
   }
 
   private get ownId(): string | undefined {
-    return this.parts.directory?.clusterId ?? this.id.heard;
+    return this.parts.directory?.clusterId;
   }
 
   /** An empty node that knows no id has to choose a cluster. */

@@ -26,7 +26,7 @@ export class FoundingId {
   }
 
   /** The id that this node has heard and must use. */
-  get heard(): string | undefined {
+  private get heard(): string | undefined {
     for (const [node, { founding, clusterId }] of this.responses) {
       const counts = founding !== 'established' && (this.self === this.first || node === this.first);
       if (counts && typeof clusterId === 'string') return clusterId;

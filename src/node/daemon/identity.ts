@@ -111,6 +111,12 @@ export async function claimDataDirectory(
   return new ClaimedDirectory(file, record);
 }
 
+/** Reads the cluster id of a directory that another process may be using. */
+export async function clusterIdIn(directory: string): Promise<string | undefined> {
+  const text = await identityFileIn(directory).read();
+  return text === undefined ? undefined : parse(join(directory, fileName), text).clusterId;
+}
+
 /**
  * Retries while the disk is full. Waiting is safe, because no record of the new level is written before this succeeds.
  */

@@ -31,6 +31,9 @@ export type Member = {
 
 const refusal = (message: string): RingraftError => new RingraftError('CONFIG', message);
 
+export const firstDirectory = (flags: DaemonFlags, config: ClusterConfig): string =>
+  flags.data ?? join(config.dataDirectory, flags.node);
+
 /** Returns the first node followed by its siblings. Throws CONFIG. */
 export async function membersOf(
   flags: DaemonFlags,
@@ -67,8 +70,7 @@ export async function membersOf(
       );
     return { ...member, role: 'founding' };
   });
-  const directory = flags.data ?? join(config.dataDirectory, own.id);
-  return [{ nodeId: own.id, directory, role: 'first', memoryBytes }, ...siblings];
+  return [{ nodeId: own.id, directory: firstDirectory(flags, config), role: 'first', memoryBytes }, ...siblings];
 }
 
 /**

@@ -6,6 +6,7 @@
  *    could share the machine.
  * 2. It never takes the name of a node on another host.
  * 3. A leaving sibling never joins, and serves until the manager's map no longer contains it.
+ * 4. It asks no other cluster of the same name for a change.
  */
 import {
   assert,
@@ -19,6 +20,7 @@ import {
 } from '../../base/index.js';
 import {
   type ClusterMap,
+  clusterIdOf,
   levelOf,
   type ManagerAnswer,
   type ManagerRequest,
@@ -39,6 +41,8 @@ export type SiblingParts = {
   readonly logger: Logger;
   readonly stopping: AbortSignal;
   readonly notebook: Pick<NodeMetadata, 'savedMap'>;
+  /** The cluster id in the sibling's data directory, or else in the first node's. */
+  readonly clusterId: () => Promise<string | undefined>;
   readonly connect: () => Promise<ManagerClient>;
 };
 
@@ -147,11 +151,16 @@ export class Sibling {
 
   /** Retries until the attempt succeeds, and logs each new reason for failure. Resolves with undefined if stopped. */
   private async until<T>(what: string, attempt: (manager: ManagerClient) => Promise<T>): Promise<T | undefined> {
-    const { clock, logger, stopping, connect } = this.parts;
+    const { clock, logger, stopping, connect, clusterId } = this.parts;
     const ask = async (): Promise<T | undefined> => {
       if (this.isStopped) return undefined;
       const manager = await connect();
       try {
+        if (clusterIdOf(await mapFrom(manager)) !== (await clusterId()))
+          throw new RingraftError(
+            'BUSY',
+            "this machine's data directory does not have the id of the cluster that responds",
+          );
         return await attempt(manager);
       } finally {
         await manager.close();

@@ -255,3 +255,15 @@ test('an empty node that sees two clusters waits until one has a majority', asyn
   place.serves(withClusterId(idA));
   t.deepEqual(await place.within(500, asked), { map: withClusterId(idA), mayFound: false });
 });
+
+test("an emptied founder finds its cluster although a stray's bootstrap never finished", async (t) => {
+  const place = new Place([n1, n2, n3]);
+  const unfinished = Buffer.from(JSON.stringify({ founding: 'founding', clusterId: 'b'.repeat(16) }));
+  place.bus.subscribe('client', adminSubject('test', n1), ({ replyTo = '' }) =>
+    place.bus.publish('client', replyTo, unfinished),
+  );
+  for (const node of [n1, n3]) place.answers(node, 'established');
+  const map = aMap(2, place.nodes, { epoch: 9, foundingId: 'a'.repeat(16) });
+  place.serves(map);
+  t.deepEqual(await place.within(10_000, place.ask(n2)), { map, mayFound: false });
+});

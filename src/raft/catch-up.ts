@@ -4,29 +4,25 @@
  */
 
 const maxBehindMs = 5000;
+const sampleEveryMs = 1000;
 
 export class CatchUp {
-  /** The leader's commit index in the newest heartbeat, and when that arrived. */
-  private newestIndex = 0;
-  private newestMs = 0;
-  /** The commit index that the follower is working towards, and when it arrived. */
-  private targetIndex = 0;
-  private targetMs = Number.NEGATIVE_INFINITY;
-  /** When the last target that has been applied arrived. */
-  private reachedMs = Number.NEGATIVE_INFINITY;
+  private leaderCommitIndex = 0;
+  /** The leader's recent commit indexes, oldest first. A follower that has applied the first one keeps up. */
+  private samples: readonly { readonly index: number; readonly atMs: number }[] = [];
 
-  onHeartbeat(leaderCommitIndex: number, appliedIndex: number, nowMs: number): void {
-    this.newestIndex = leaderCommitIndex;
-    this.newestMs = nowMs;
-    if (appliedIndex < this.targetIndex) return;
-    this.reachedMs = this.targetMs;
-    this.targetIndex = leaderCommitIndex;
-    this.targetMs = nowMs;
+  onHeartbeat(leaderCommitIndex: number, nowMs: number): void {
+    this.leaderCommitIndex = leaderCommitIndex;
+    const newest = this.samples.at(-1);
+    if (newest !== undefined && nowMs - newest.atMs < sampleEveryMs) return;
+    const recent = this.samples.filter(
+      ({ index, atMs }) => index < leaderCommitIndex && nowMs - atMs < maxBehindMs + sampleEveryMs,
+    );
+    this.samples = [...recent, { index: leaderCommitIndex, atMs: nowMs }];
   }
 
   /** The number of committed entries that the follower has not applied, or 0 if it keeps up. */
   overdueEntries(appliedIndex: number): number {
-    const currentAtMs = appliedIndex < this.targetIndex ? this.reachedMs : this.targetMs;
-    return this.newestMs - currentAtMs > maxBehindMs ? Math.max(0, this.newestIndex - appliedIndex) : 0;
+    return appliedIndex < (this.samples[0]?.index ?? 0) ? Math.max(0, this.leaderCommitIndex - appliedIndex) : 0;
   }
 }

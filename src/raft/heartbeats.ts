@@ -182,7 +182,7 @@ export class Heartbeats {
     if (leaderCommitIndex > 0) {
       const facts = { round, answeredRound, confirmedRound, leaderCommitIndex };
       freshness.onHeartbeat(standing.currentTerm, facts, clock.nowMs, log.applied);
-      this.catchUp.onHeartbeat(leaderCommitIndex, log.applied, clock.nowMs);
+      this.catchUp.onHeartbeat(leaderCommitIndex, clock.nowMs);
     }
     if (message.quiesce === true && log.committed === log.lastIndex) quiet.begin();
     // The host takes no output while it installs a snapshot, so responses would pile up.

@@ -17,15 +17,22 @@ import { isServing, majorityOf, type ShardHealth, shardHealth, type VoterSet } f
 
 export type NotReadyReason = ReplicaReason | { readonly type: 'notInMap' };
 
-/** A shard that would lose its majority or its leaderless quorum without a node, and why its other replicas do not count. */
+/** A shard that would lose its majority, its free space or its leaderless quorum without a node. `others` says why. */
 export type Needed = {
-  readonly type: 'majority' | 'copies';
+  readonly type: 'majority' | 'space' | 'copies';
   readonly shard: ShardId;
   readonly others: readonly Excluded[];
 };
 
 const hasMember = ({ caughtUp, excluded }: VoterSet, id: string): boolean =>
   caughtUp.some((node) => node === id) || excluded.some(({ node }) => node === id);
+
+function spaceNeeding(id: string, { shard, withSpace, voterSets }: ShardHealth): Needed | undefined {
+  if (withSpace.length !== 1 || withSpace[0] !== id) return undefined;
+  const full = new Set(voterSets.flatMap(({ caughtUp }) => caughtUp).filter((node) => node !== id));
+  const others = [...full].map((node): Excluded => ({ node, reason: { type: 'diskFull' } }));
+  return others.length === 0 ? undefined : { type: 'space', shard: shard.id, others };
+}
 
 export class ClusterHealth {
   /** In the order of the map. */
@@ -84,15 +91,35 @@ export class ClusterHealth {
   /** How many more nodes may fail, whichever they are, before a shard or a strict leaderless quorum stops. -1 if one has. */
   get margin(): number {
     const needed = maxQuorumOf(this.map.buckets.filter(({ merging }) => merging?.isStrict === true));
-    const ofQuorums = (needed === 0 ? [] : this.map.shards).map(
-      ({ replicas }) => replicas.filter(({ nodeId }) => this.isUp(nodeId)).length - needed,
-    );
+    const { refilling } = this;
+    const ofQuorums = (needed === 0 ? [] : this.map.shards).map(({ replicas }) => {
+      const up = replicas.filter(({ nodeId }) => this.isUp(nodeId));
+      const complete = up.filter(({ nodeId }) => !refilling.includes(nodeId));
+      return up.length < needed ? -1 : Math.max(0, complete.length - needed);
+    });
     return Math.max(-1, lowest([...this.allShards.map(({ margin }) => margin), ...ofQuorums]));
   }
 
   /** The shards with fewer caught-up voters than the replication factor. */
   get underReplicated(): readonly ShardHealth[] {
     return this.allShards.filter(({ caughtUp, state }) => state === 'lost' || caughtUp < this.map.replication);
+  }
+
+  /** The working shards whose margin is reduced by full disks. */
+  get shortOfSpace(): readonly ShardHealth[] {
+    const needed = majorityOf(this.map.replication);
+    return this.allShards.filter(
+      ({ state, caughtUp, withSpace }) => state === 'works' && withSpace.length < Math.min(needed, caughtUp),
+    );
+  }
+
+  /** The nodes that fill leaderless replicas which no move or split explains. A node does not report which ones it fills. */
+  get refilling(): readonly NodeId[] {
+    const changing = this.map.shards.filter((shard) => isMoving(shard) || shard.isSplitting === true);
+    const excused = new Set(changing.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)));
+    return this.nodes
+      .map(({ id }) => id)
+      .filter((id) => !excused.has(id) && this.leaderlessReasonOf(id)?.type === 'incompleteCopies');
   }
 
   /** The nodes that should run. A drained node may be stopped. */
@@ -102,7 +129,11 @@ export class ClusterHealth {
 
   /** Whether all nodes are ready, and every shard has the full margin that the replication factor allows. */
   get isReady(): boolean {
-    return this.underReplicated.length === 0 && this.expectedNodes.every((id) => this.reasonNotReady(id) === undefined);
+    return (
+      this.underReplicated.length === 0 &&
+      this.shortOfSpace.length === 0 &&
+      this.expectedNodes.every((id) => this.reasonNotReady(id) === undefined)
+    );
   }
 
   /** Judges one node alone. Returns undefined if it is ready. */
@@ -135,7 +166,7 @@ export class ClusterHealth {
   /** Returns a shard that would stop if the node stopped now, or undefined if the node may be stopped. */
   reasonToKeep(id: string): Needed | undefined {
     for (const health of this.allShards) {
-      const needed = this.majorityNeeding(id, health);
+      const needed = this.majorityNeeding(id, health) ?? spaceNeeding(id, health);
       if (needed !== undefined) return needed;
     }
     return this.quorumNeeding(id);

@@ -12,6 +12,8 @@ export function notReadyText(reason: NotReadyReason): string {
       return 'it does not answer';
     case 'notInMap':
       return 'the map does not have it';
+    case 'diskFull':
+      return 'its disk is full';
     case 'logFull':
       return 'its disk has no space for the log';
     case 'incompleteCopies':
@@ -45,20 +47,22 @@ export function neededText({ type, shard, others }: Needed): string {
   const reasons = others.map(({ node, reason }) => `${node}: ${notReadyText(reason)}`);
   const why = reasons.length === 0 ? '' : ` (${reasons.join('; ')})`;
   if (type === 'majority') return `without it ${nameOf(shard)} would have no majority${why}`;
+  if (type === 'space') return `without it ${nameOf(shard)} would refuse writes${why}`;
   return `without it leaderless buckets would miss their quorum in ${nameOf(shard)}${why}`;
 }
 
-/** Says how many shards are under-replicated. Undefined if none is. */
-export function shortfallText({ underReplicated, map }: ClusterHealth): string | undefined {
-  const { length } = underReplicated;
+/** Says how many shards lack their full margin, and why. Undefined if none does. */
+export function shortfallText({ underReplicated, shortOfSpace, map }: ClusterHealth): string | undefined {
+  const short = underReplicated.length > 0 ? underReplicated : shortOfSpace;
+  const { length } = short;
   if (length === 0) return undefined;
-  const count = underReplicated.filter(({ shard }) => shard.id !== systemShardId).length;
+  const count = short.filter(({ shard }) => shard.id !== systemShardId).length;
   const shards = listed([
     ...(count > 0 ? [counted(count, 'shard')] : []),
     ...(count < length ? ['the system shard'] : []),
   ]);
   const lack = map.replication === 1 ? 'no caught-up replica' : `fewer than ${map.replication} caught-up replicas`;
-  return `${shards} ${length === 1 ? 'has' : 'have'} ${lack}`;
+  return `${shards} ${length === 1 ? 'has' : 'have'} ${short === underReplicated ? lack : 'too few replicas with free disk space'}`;
 }
 
 export const marginText = (margin: number): string =>

@@ -16,7 +16,7 @@ export const usualLagEntries = 1000;
 
 /** Why a replica does not count. */
 export type ReplicaReason =
-  | { readonly type: 'silent' | 'logFull' }
+  | { readonly type: 'silent' | 'logFull' | 'diskFull' }
   | {
       readonly type: 'noLeader' | 'missing' | 'damaged' | 'learner' | 'leaderUnknown' | 'cutOff' | 'snapshot';
       readonly shard: ShardId;
@@ -57,7 +57,9 @@ export function lagBehind(follower: ReplicaReport, leader: ReplicaReport): Repli
   const voter = [...voters, ...outgoingVoters].find((each) => each.replicaId === replicaId);
   if (voter?.needsSnapshot === true) return { type: 'snapshot', shard };
   if (voter?.lagBytes === undefined) return estimatedLag(follower, leader);
-  return voter.lagBytes > maxLagBytes ? { type: 'lacksBytes', shard, bytes: voter.lagBytes } : undefined;
+  // A follower that is overdue has shown that it does not make up even a small lag in time.
+  const allowedBytes = follower.replica.overdueEntries === undefined ? maxLagBytes : 0;
+  return voter.lagBytes > allowedBytes ? { type: 'lacksBytes', shard, bytes: voter.lagBytes } : undefined;
 }
 
 /** For a leader of release 0.3 or older, and for one that has had no acknowledgement from the follower yet. */

@@ -25,6 +25,8 @@ export type ShardHealth = {
   /** The number of voters that count. */
   readonly caughtUp: number;
   readonly voterSets: readonly VoterSet[];
+  /** The caught-up voters whose disk is not full. Writes need one of them as the leader. */
+  readonly withSpace: readonly NodeId[];
   /** The nodes whose replica should count and does not. A replica that a move is still filling is not among them. */
   readonly excluded: readonly Excluded[];
   /** Whether a voter responds, from which stale values can be read. */
@@ -146,13 +148,17 @@ export function shardHealth(input: ShardInput): ShardHealth {
   const state = stateOf(input, memberships, leader);
   const isLed = state === 'works' || state === 'noSpace' || state === 'catchingUp';
   const spare = lowest(voterSets.map(({ size, caughtUp }) => caughtUp.length - majorityOf(size)));
+  const withSpace = reports
+    .filter(({ id, node }) => !isDiskFull(node) && voterSets.some(({ caughtUp }) => caughtUp.includes(id)))
+    .map(({ id }) => id);
   return {
     shard,
     state,
     leader: isLed ? (leader?.id ?? null) : null,
-    margin: state === 'works' ? Math.max(0, spare) : -1,
+    margin: state === 'works' ? Math.max(0, Math.min(spare, withSpace.length - 1)) : -1,
     caughtUp: lowest(voterSets.map(({ caughtUp }) => caughtUp.length)),
     voterSets,
+    withSpace,
     // No node is to blame for a lost shard.
     excluded: state === 'lost' ? [] : [...new Map(excluded.map((each) => [each.node, each])).values()],
     hasVoter: state !== 'lost' && reports.some(({ replica }) => isVoting(replica)),

@@ -17,7 +17,7 @@ import {
   shortfallText,
 } from '../../protocol/health/index.js';
 import { ringHash, ringSize } from '../../protocol/ring/index.js';
-import { allShards, isMoving, type MapBucket, type MapShard, type NodeStatus } from '../../protocol/wire/index.js';
+import { allShards, type MapBucket, type MapShard, type NodeStatus } from '../../protocol/wire/index.js';
 import { waitingCopiesOf } from './leaderless-replicas.js';
 import { replacementOf } from './replacement.js';
 import type { SurveyedNode } from './survey.js';
@@ -81,12 +81,10 @@ function causesOf({ map, nodes, away, up, health }: Seen): readonly string[] {
     up.filter((id) => shards.some(({ excluded }) => excluded.some(({ node, reason }) => node === id && holds(reason))));
   const cutOff = excludedFor(({ type }) => type === 'cutOff');
   const unled = excludedFor(({ type }) => type === 'leaderUnknown', health.allShards.filter(isServing));
-  // Moves and splits fill leaderless replicas too, and a node does not report which ones it fills.
-  const isReshaping = map.shards.some((shard) => isMoving(shard) || shard.isSplitting === true);
   const rebuilding = new Set([
     ...excludedFor(({ type }) => type === 'missing' || type === 'learner'),
     ...where(({ shards }) => shards.some(({ role, damage }) => role === 'damaged' || damage !== null)),
-    ...up.filter((id) => !isReshaping && health.leaderlessReasonOf(id) !== undefined),
+    ...health.refilling,
   ]);
   const withoutLeaf = where(({ leafProblem }) => leafProblem !== undefined);
   const differing = where(
@@ -176,7 +174,9 @@ function nextFailureText({ map, buckets, up, shards, system, health }: Seen): st
     each.margin === 0 && each.voterSets.some(({ caughtUp }) => caughtUp.length === 0 || caughtUp.includes(node));
   const counts = up.map((node) => shards.filter((each) => wouldStop(each, node)).length);
   const most = highest(counts, 0);
-  const others = (node: NodeId): readonly NodeId[] => up.filter((other) => other !== node);
+  const { refilling } = health;
+  const others = (node: NodeId): readonly NodeId[] =>
+    up.filter((other) => other !== node && !refilling.includes(other));
   const leaderless = buckets.filter((bucket) =>
     up.some((node) => shardsWithoutQuorum(map, bucket, others(node)).length > 0),
   );

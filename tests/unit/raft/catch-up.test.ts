@@ -7,23 +7,23 @@ function behindBetween(appliedAt: (nowMs: number) => number): readonly (number |
   const catchUp = new CatchUp();
   const times: number[] = [];
   for (let nowMs = 10_000; nowMs <= 60_000; nowMs += 100) {
-    catchUp.onHeartbeat(nowMs, appliedAt(nowMs), nowMs);
+    catchUp.onHeartbeat(nowMs, nowMs);
     if (catchUp.overdueEntries(appliedAt(nowMs)) > 0) times.push(nowMs);
   }
   return [times[0], times.at(-1)];
 }
 
-test('a steady lag of two seconds counts only until the first commit index is applied', (t) => {
+test('a steady lag of four seconds counts only until the first commit index is applied', (t) => {
   t.deepEqual(
-    behindBetween((nowMs) => nowMs - 2000),
-    [10_000, 11_900],
+    behindBetween((nowMs) => nowMs - 4000),
+    [10_000, 13_900],
   );
 });
 
-test('a follower that stalls is behind after five seconds, until it has caught up', (t) => {
+test('a follower that stalls is behind within six seconds, until it has caught up', (t) => {
   t.deepEqual(
     behindBetween((nowMs) => (nowMs < 40_000 ? Math.min(nowMs, 20_000) : nowMs)),
-    [25_100, 39_900],
+    [26_000, 39_900],
   );
 });
 

@@ -2,8 +2,8 @@
 import test from '#ava';
 import { nodeId, replicaId, shardId } from '../../../../src/base/index.js';
 import { ClusterHealth, maxLagBytes, type SurveyedNode } from '../../../../src/protocol/health/index.js';
-import type { MapShard, ShardStatus, VoterStatus } from '../../../../src/protocol/wire/index.js';
-import { aClusterMap, aMapShard, withoutSystem } from '../../../support/maps.js';
+import type { MapShard, NodeStatus, ShardStatus, VoterStatus } from '../../../../src/protocol/wire/index.js';
+import { aBucket, aClusterMap, aMapShard, withoutSystem } from '../../../support/maps.js';
 import { aNode, onNode } from '../../../support/statuses.js';
 
 /** `123` stands for n1, n2 and n3. */
@@ -106,4 +106,29 @@ test('a damaged leader counts only if no other voter can replace it', (t) => {
   const damage = 'a bad checksum';
   t.is(summary(judge([{ damage, voters: votersOf('123') }, {}, {}])), 'margin 0, ready 23, may stop 1');
   t.is(summary(judge([{ damage, voters: votersOf('1') }], '1')), 'margin 0, ready all, may stop 1');
+});
+
+const withStatus = ({ nodes }: ClusterHealth, digits: string, fields: Partial<NodeStatus>): readonly SurveyedNode[] =>
+  nodes.map((node) =>
+    idsOf(digits).includes(node.id) ? { ...node, status: node.status && { ...node.status, ...fields } } : node,
+  );
+
+test('the last voter with free disk space must stay', (t) => {
+  const well = judge([{ voters: votersOf('123') }, {}, {}]);
+  const disk = { state: 'full', freeBytes: 0, reserveBytes: 1 } as const;
+  t.is(summary(new ClusterHealth(well.map, withStatus(well, '3', { disk }))), whole);
+  t.is(summary(new ClusterHealth(well.map, withStatus(well, '23', { disk }))), 'margin 0, ready 123, may stop 23');
+});
+
+test('a leaderless replica that is being refilled gives a strict quorum no margin', (t) => {
+  const well = judge([{ voters: votersOf('123') }, {}, {}]);
+  const merging = { kind: 'set', writeQuorum: 2, readQuorum: 2, isStrict: true } as const;
+  const map = { ...well.map, buckets: [aBucket({ mode: 'leaderless', merging })] };
+  t.is(summary(new ClusterHealth(map, withStatus(well, '3', { counters: { leaderlessIncomplete: 1 } }))), withoutThird);
+});
+
+test('an overdue follower holds up writes only if it also lacks entries of the log', (t) => {
+  const stateWith = (lagBytes: number) =>
+    judge([{ voters: votersOf('123', { lagBytes }) }, 'down', { overdueEntries: 9 }]).shards[0]?.state;
+  t.deepEqual([stateWith(0), stateWith(5000)], ['works', 'catchingUp']);
 });

@@ -20,7 +20,7 @@ type Readiness = { readonly node: string; readonly reason: string | null };
 type Found = {
   readonly ready: boolean;
   readonly nodes: readonly Readiness[];
-  /** Only if no node is named. `reason` says which shards are under-replicated, and is null if none is. */
+  /** Only if no node is named. `reason` says which shards lack their full margin, and is null if none does. */
   readonly cluster?: { readonly margin: number; readonly reason: string | null };
 };
 
@@ -54,7 +54,7 @@ const isReady = ({ reason }: Readiness): boolean => reason === null;
 function clusterLines({ nodes, cluster }: Found): readonly string[] {
   if (cluster === undefined || !nodes.every(isReady)) return [];
   if (cluster.reason !== null) return [`the cluster is not ready: ${cluster.reason}`];
-  return cluster.margin === 0 ? [marginText(0)] : [];
+  return cluster.margin <= 0 ? [marginText(0)] : [];
 }
 
 async function report({ io, args }: Context, found: Found): Promise<void> {

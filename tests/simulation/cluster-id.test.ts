@@ -62,7 +62,7 @@ for (const level of [14, 15, 16]) {
 }
 
 test(
-  'requests between nodes are denied on the subjects without the id',
+  'the subjects without the id deny requests between nodes, and still serve programs',
   clusterScenario(small, async (t, s) => {
     await s.begin();
     const bus = s.cluster.network.connect('stray', new Life('stray', s.world, { rate: 1, wallOffsetMs: 0 }));
@@ -85,6 +85,11 @@ test(
     ] as const)
       t.is(await codeOf(subject, request), 'DENIED', request.op);
     for (const subject of [admin, manager]) t.is(await codeOf(subject, { op: 'map' }), undefined);
+    const announced: string[] = [];
+    bus.subscribe('client', '_kv.sim.mapchange', ({ payload }) => announced.push(JSON.parse(payload.toString()).kind));
+    await s.ask({ op: 'settings', set: { maxMoves: 7 } });
+    await s.run(10);
+    t.deepEqual(announced, ['settingsChanged']);
   }),
 );
 

@@ -190,6 +190,7 @@ export class ClusterNode {
     const levels = { highestLevel, directoryLevel };
     this.manager = new ManagerServer({
       bus,
+      plainBus: parts.bus,
       clock,
       random: parts.random,
       logger,

@@ -27,6 +27,7 @@ import {
   encodeAnswer,
   errorAnswer,
   inParts,
+  isFenced,
   levelOf,
   type ManagerAnswer,
   type MapBucket,
@@ -65,6 +66,8 @@ const maxRisingMs = 1000;
 
 export type ManagerServerParts = {
   readonly bus: Bus;
+  /** Publishes on subjects without the cluster id. */
+  readonly plainBus?: Bus;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -212,7 +215,7 @@ export class ManagerServer {
   }
 
   private announce(change: MapChange, map: ClusterMap): void {
-    const { bus, cluster, logger } = this.parts;
+    const { bus, plainBus, host, cluster, logger } = this.parts;
     logger.info({ epoch: change.epoch, kind: change.kind }, change.summary);
     this.adopt(map);
     // Nodes of the first release would ignore the level and pass on a map without it. Announcing the change as
@@ -221,8 +224,12 @@ export class ManagerServer {
     const payload = Buffer.from(JSON.stringify({ ...told, clusterId: clusterIdOf(map) }));
     // A node that misses a change fetches the whole map.
     if (payload.length > bus.maxPayloadBytes && !supports(levelOf(map), 'largeMaps')) return;
-    for (const part of inParts(payload, bus.maxPayloadBytes, {}))
+    // Programs subscribe to the plain subject. So does a stray of release 0.3, which would apply the change to its data.
+    const copies = isFenced(map) && !host.hasStrays() ? plainBus : undefined;
+    for (const part of inParts(payload, bus.maxPayloadBytes, {})) {
       bus.publish('client', mapChangeSubject(cluster), part);
+      copies?.publish('client', mapChangeSubject(cluster), part);
+    }
   }
 
   private receive(message: BusMessage): void {

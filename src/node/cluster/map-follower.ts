@@ -6,7 +6,7 @@
  * 1. An adopted map is saved soon, so that a restart begins from it.
  * 2. A change that arrives before the map it applies to is buffered until that map is here, because the node may be
  *    partitioned before it can fetch again.
- * 3. A node that knows its cluster id applies only changes that name it.
+ * 3. A change is applied only if it names this node's cluster id, or if neither has one.
  */
 import { gunzipSync, gzipSync } from 'node:zlib';
 import {
@@ -145,9 +145,9 @@ export class MapFollower {
       const { clusterId, ...change } = JSON.parse(payload.toString()) as MapChange & { readonly clusterId?: string };
       if (!Number.isSafeInteger(change.epoch) || change.epoch <= this.epoch) return;
       const ownId = this.parts.host.maps.clusterId;
-      if (ownId !== undefined && clusterId !== ownId) {
-        // A manager of release 0.3 names no cluster in its changes, but its whole map does.
-        if (clusterId === undefined) this.fetchFromManager();
+      if (clusterId !== ownId) {
+        // Only the whole map can tell, if this node has no id yet or a manager of release 0.3 names none.
+        if (clusterId === undefined || ownId === undefined) this.fetchFromManager();
         return;
       }
       // A level change is announced as `founded` only to make first-release nodes fetch the whole map. This node can

@@ -17,6 +17,9 @@ type Connections = {
   }[];
 };
 
+/** Only nodes use these subjects, and they add the cluster id once no released node can be a member. */
+const scopeBetweenNodes = /(?<=^_kv\.test\.(?!node\.|scan\.|admin\.)[^@]+)@[0-9a-f]{16}/;
+
 /** Reply inboxes have random names, and are left out. */
 async function subscriptionsAt(monitorPort: number): Promise<Names> {
   const response = await fetch(`http://127.0.0.1:${monitorPort}/connz?subs=detail`);
@@ -25,7 +28,8 @@ async function subscriptionsAt(monitorPort: number): Promise<Names> {
     .filter(({ name }) => name?.startsWith('ringraft '))
     .flatMap(({ subscriptions_list_detail: subscriptions = [] }) => subscriptions)
     .filter(({ subject }) => !/inbox/i.test(subject))
-    .map(({ subject, qgroup }) => (qgroup === undefined ? subject : `${subject} in queue ${qgroup}`));
+    .map(({ subject, qgroup }) => (qgroup === undefined ? subject : `${subject} in queue ${qgroup}`))
+    .map((name) => name.replace(scopeBetweenNodes, ''));
 }
 
 function fieldsOf(value: unknown, path: string): Names {

@@ -136,11 +136,14 @@ export class Mirroring {
   }
 
   /**
-   * Whether the mirror has been complete since both clusters were upgraded. Tokens of the last release identify no
+   * Whether the mirror has been complete since both clusters were upgraded. Tokens of release 0.2 identify no
    * history.
    */
   private get isProtected(): boolean {
-    return !this.source.wasUpgraded || this.wholeMs > Math.max(this.source.upgradedMs, this.site.upgradedMs) + settleMs;
+    return (
+      !this.source.beganWithoutLineage ||
+      this.wholeMs > Math.max(this.source.lineageSinceMs, this.site.lineageSinceMs) + settleMs
+    );
   }
 
   private get maySourceBeReplaced(): boolean {

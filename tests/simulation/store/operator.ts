@@ -104,7 +104,7 @@ export class Operator {
       case 'new-cluster':
         return this.newCluster();
       case 'take-images':
-        this.rollBack = site.upgradedMs < site.world.nowMs ? site.takeImages() : undefined;
+        this.rollBack = site.lineageSinceMs < site.world.nowMs ? site.takeImages() : undefined;
         return this.rollBack !== undefined;
       case 'roll-back':
         if (this.rollBack?.() !== true) return false;
@@ -126,7 +126,7 @@ export class Operator {
     const isOrdered =
       run.has('mirror') && name === 'a'
         ? run.isMirrorOrdered
-        : run.has('ordered') && site.upgradedMs <= run.world.nowMs && run.world.chance(0.8);
+        : run.has('ordered') && site.lineageSinceMs <= run.world.nowMs && run.world.chance(0.8);
     return { ...this.drawSettings(isOrdered), ...(isOrdered && { ordered: true }) };
   }
 
@@ -284,7 +284,7 @@ export class Operator {
 
   private async newCluster(): Promise<boolean> {
     const { site, run } = this;
-    if (site.upgradedMs > run.world.nowMs) return false;
+    if (site.lineageSinceMs > run.world.nowMs) return false;
     site.replaceCluster();
     run.effects.noteForAll('new-cluster');
     const hasBackup = this.done.has('backup') && run.world.chance(0.7);

@@ -1,4 +1,5 @@
 /** Draws the faults and the operator's actions of a run. They are data, so that a failing run can be repeated with fewer of them. */
+import { supports } from '../../../src/base/index.js';
 import { drawClusterFaults } from '../cluster-faults.js';
 import { type ActionKind, clusterKinds, drawFaults, type Fault, type FaultKind, splitKinds } from '../faults.js';
 import type { Feature } from './features.js';
@@ -34,8 +35,8 @@ function drawActions(run: Run, untilMs: number): readonly Fault[] {
     atLeader: false,
     strength: world.fraction(),
   });
-  // Disasters wait for the upgrade.
-  const fromMs = run.has('upgrade') ? Math.floor(untilMs / 3) : 0;
+  // Disasters wait for an upgrade from release 0.2.
+  const fromMs = supports(run.firstLevel, 'lineage') ? 0 : Math.floor(untilMs / 3);
   const actions = [...run.features].flatMap((feature) => {
     const story = stories[feature] ?? [];
     const times = story

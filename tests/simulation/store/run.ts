@@ -1,4 +1,5 @@
 /** The state that the parts of one whole-store run share. */
+import { newestFeatureLevel, supports } from '../../../src/base/index.js';
 import type { World } from '../world.js';
 import type { Era } from './eras.js';
 import type { Effects, Feature } from './features.js';
@@ -11,7 +12,14 @@ export const setBucket = 'tags';
 
 export const isUsedByWorkloads = ({ bucket }: Era): boolean => /^[ab](-copy)?$/.test(bucket.name);
 
+/** The feature levels of releases 0.2 and 0.3. */
+const releasedLevels = [14, 15];
+
 export class Run {
+  /** The feature level at which the clusters are founded. */
+  readonly firstLevel: number;
+  /** Whether the first cluster has a small `max_payload`, and a map that exceeds it. */
+  readonly hasLargeMap: boolean;
   /** False once the workloads must start no new operation. */
   isLoaded = true;
   readonly counts = { ok: 0, refused: 0, failed: 0, unknown: 0 };
@@ -29,12 +37,13 @@ export class Run {
     readonly effects: Effects,
     /** How long nodes remember request ids and removals. */
     readonly rememberedMs: number,
-    /** Whether the first cluster has a small `max_payload`, and a map that exceeds it. */
-    readonly hasLargeMap = false,
   ) {
+    this.firstLevel = this.has('upgrade') ? world.pick(releasedLevels) : newestFeatureLevel;
+    this.hasLargeMap = world.seed % 8 === 7 && supports(this.firstLevel, 'largeMaps');
     this.hasTrims = this.has('ordered') && world.chance(0.5);
     this.hasReplays = this.has('ordered') && world.chance(0.3);
-    this.isMirrorOrdered = this.has('ordered') && this.has('mirror') && !this.has('upgrade') && world.chance(0.8);
+    this.isMirrorOrdered =
+      this.has('ordered') && this.has('mirror') && supports(this.firstLevel, 'orderedBuckets') && world.chance(0.8);
   }
 
   has(feature: Feature): boolean {

@@ -5,7 +5,7 @@
 import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import { crc32 } from 'node:zlib';
-import { messageOf, newestFeatureLevel } from '../../../src/base/index.js';
+import { messageOf } from '../../../src/base/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import { defaultSessionLimits } from '../../../src/storage/state-machine/sessions/sessions.js';
 import { gzip } from '../../../src/tools/backup/gzip.js';
@@ -27,9 +27,6 @@ import { Run } from './run.js';
 import { machines, Site } from './site.js';
 import { judgeTables } from './tables.js';
 import { Workloads } from './workloads.js';
-
-/** The level of release 0.2. An upgrade from it turns on all the features of later releases. */
-const releasedLevel = 14;
 
 /** An application's client names its transactions by UUIDs, which end up in the log. */
 function countedUuids(): typeof crypto.randomUUID {
@@ -76,10 +73,14 @@ class StoreSimulation {
     this.world = world;
     const features = drawFeatures(world, options.preset ?? {});
     const rememberedMs = world.pick([8000, defaultSessionLimits.idleMs]);
-    // The buckets that fill the map need the newest feature level.
-    const run = new Run(world, features, new Effects(), rememberedMs, seed % 8 === 7 && !features.has('upgrade'));
+    const run = new Run(world, features, new Effects(), rememberedMs);
     this.run = run;
-    this.trace('run', 'features', { on: [...features], rememberedMs, hasLargeMap: run.hasLargeMap });
+    this.trace('run', 'features', {
+      on: [...features],
+      rememberedMs,
+      level: run.firstLevel,
+      hasLargeMap: run.hasLargeMap,
+    });
     const first = this.foundSite('first', undefined);
     const second = run.has('mirror') ? this.foundSite('second', first) : undefined;
     this.sites = second === undefined ? [first] : [first, second];
@@ -111,7 +112,6 @@ class StoreSimulation {
       changeBytes: world.pick([4000, 1_000_000]),
       upkeep: run.rememberedMs === defaultSessionLimits.idleMs ? {} : smallUpkeep,
     };
-    const oldLevel = run.has('upgrade') ? releasedLevel : undefined;
     // Leaderless replicas have no log that shows when a lost one is complete again.
     const maxLosses = run.has('leaderless') ? 1 : machines;
     return new Site({
@@ -120,7 +120,7 @@ class StoreSimulation {
       effects: run.effects,
       name,
       settings,
-      oldLevel,
+      firstLevel: run.firstLevel,
       maxLosses,
       hasSmallMessages: run.hasLargeMap && source === undefined,
       ...(source && { source }),
@@ -149,9 +149,8 @@ class StoreSimulation {
   private async underFaults(): Promise<void> {
     const { world, sites, operator, run } = this;
     const atRest = new AtRest(run, sites);
-    const level = run.has('upgrade') ? releasedLevel : newestFeatureLevel;
     await atRest.until(() =>
-      sites.every(({ cluster }) => cluster.map.level === level) ? undefined : 'the clusters are founded',
+      sites.every(({ cluster }) => cluster.map.level === run.firstLevel) ? undefined : 'the clusters are founded',
     );
     operator.setUp();
     await atRest.until(() => (operator.isIdle ? undefined : 'the buckets are created'));

@@ -2,7 +2,7 @@
  * One cluster as its clients see it. Its network persists when its disks are rolled back or another cluster takes its
  * name.
  */
-import { newestFeatureLevel } from '../../../src/base/index.js';
+import { newestFeatureLevel, supports } from '../../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../../src/client/direct/index.js';
 import type { OrderedReads } from '../../../src/node/watch/index.js';
 import { levelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
@@ -37,8 +37,8 @@ export type SiteParts = {
   readonly settings: NodeSettings;
   /** The site whose buckets this one mirrors. */
   readonly source?: Site;
-  /** The nodes begin with this feature level, and are upgraded during the run. */
-  readonly oldLevel: number | undefined;
+  /** The nodes begin with this feature level. If it is not the newest, they are upgraded during the run. */
+  readonly firstLevel: number;
   /** How many machines may lose their data in the whole run. */
   readonly maxLosses: number;
   /** The NATS server has the smallest `max_payload` that a node accepts. */
@@ -74,8 +74,8 @@ export class Site {
   keepsLeasedKeys = false;
   /** The number of operations checked against the oracle. */
   judged = 0;
-  /** World time since which the feature level is the newest. */
-  upgradedMs = Number.POSITIVE_INFINITY;
+  /** World time since which the feature level is at least that of release 0.3, which identifies histories. */
+  lineageSinceMs = Number.POSITIVE_INFINITY;
   onChange: (bucket: BucketTruth, key: string, version: Version) => void = () => {};
   onMapChange: () => void = () => {};
   /** Called whenever a node has started its services. */
@@ -95,7 +95,7 @@ export class Site {
       ![`${subjectPrefix}.`, '$JS.', '$KV.'].some((root) => subject.startsWith(root));
     this.recentBytes = parts.world.pick([1000, 100_000]);
     this.clients.push(`${this.name}-admin`);
-    this.found(parts.oldLevel);
+    this.found(parts.firstLevel);
   }
 
   get timeline(): Timeline {
@@ -125,15 +125,15 @@ export class Site {
     return this.injections.some(({ injected }) => injected.has('clock-drift'));
   }
 
-  get wasUpgraded(): boolean {
-    return this.parts.oldLevel !== undefined;
+  get beganWithoutLineage(): boolean {
+    return !supports(this.parts.firstLevel, 'lineage');
   }
 
   get mayClocksJump(): boolean {
     return this.hasClockJumped || this.faults.some(({ kind }) => kind === 'clock-jump');
   }
 
-  private found(oldLevel: number | undefined): void {
+  private found(level: number): void {
     const { world, trace, settings } = this.parts;
     const founders = world.pick([3, 3, 4]);
     const cluster = new SimCluster(
@@ -172,7 +172,7 @@ export class Site {
     };
     for (const node of cluster.nodes) {
       boundWork(world, node.id, node.machine.engine);
-      node.highestLevel = oldLevel ?? newestFeatureLevel;
+      node.highestLevel = level;
       node.isRetired = cluster.spares.includes(node);
       node.start();
     }
@@ -183,13 +183,14 @@ export class Site {
     const { map } = cluster;
     this.eras.onMap(map, this.timeline);
     this.onMapChange();
-    if (levelOf(map) === newestFeatureLevel) this.upgradedMs = Math.min(this.upgradedMs, world.nowMs);
+    if (supports(levelOf(map), 'lineage')) this.lineageSinceMs = Math.min(this.lineageSinceMs, world.nowMs);
     // The workloads of the second cluster run only in the mirror.
     if (this.source !== undefined) return;
     if (kind === 'moveBegan') effects.noteForAll('move');
     if (map.replication !== cluster.founding.replication) effects.noteForAll('replication');
     if (map.shards.length > cluster.founding.shards.length) effects.noteForAll('split');
-    if (this.wasUpgraded && levelOf(map) === newestFeatureLevel) effects.noteForAll('upgrade');
+    const isFirstCluster = this.injections.length === 1;
+    if (isFirstCluster && levelOf(map) > this.parts.firstLevel) effects.noteForAll('upgrade');
   }
 
   /** Runs one command on a separate connection, as kvctl does. */
@@ -239,7 +240,7 @@ export class Site {
     this.timelines.push(new Timeline());
     this.losses = 0;
     this.lostTimelines = [];
-    this.found(undefined);
+    this.found(newestFeatureLevel);
     this.eras.onMap({ ...this.cluster.map, buckets: [] }, this.timeline);
     const passedMs = this.world.nowMs - this.faultsBeginMs;
     const later = this.faults.filter(({ atMs }) => atMs > passedMs);

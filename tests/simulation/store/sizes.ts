@@ -20,7 +20,7 @@ function wrongItem(moment: Moment, { key: name, revision, valueBytes }: ScanItem
   const versions = truth.since(key, fromMs);
   const value = versions.find((version) => version.revision === revision)?.value;
   if (value === undefined) return `${key} is counted at revision ${revision}, but had ${versions.map(describe)}`;
-  if (valueBytes === undefined) return site.wasUpgraded ? undefined : `${key} has no size`;
+  if (valueBytes === undefined) return site.beganWithoutLineage ? undefined : `${key} has no size`;
   const extra = valueBytes - Buffer.byteLength(value);
   const hasVersions = truth.settings.some(({ ordered, history = 1 }) => ordered === true || history > 1);
   // A restored record has the versions that it had in the backup.

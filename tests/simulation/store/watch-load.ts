@@ -70,16 +70,16 @@ export class WatchLoad {
   }
 
   /**
-   * Whether its history was lost while it may have had a token of the last release, which identifies no history. A plain
+   * Whether its history was lost while it may have had a token of release 0.2, which identifies no history. A plain
    * revision identifies none either, but a bucket that has leapt past it must reset the watcher.
    */
   private get isUnprotected(): boolean {
-    const { wasUpgraded, upgradedMs, timelines, eras } = this.program.site;
+    const { beganWithoutLineage, lineageSinceMs, timelines, eras } = this.program.site;
     if (this.plain !== undefined && this.plain.call.era === undefined) {
       const floor = eras.of(this.bucket)?.truth.sequence.floor ?? 0;
       if (floor <= Number(this.since) || this.plain.rollbacks !== this.rollbacks) return true;
     }
-    return wasUpgraded && this.heard.atMs < upgradedMs + 4000 && this.heard.timelines < timelines.length;
+    return beganWithoutLineage && this.heard.atMs < lineageSinceMs + 4000 && this.heard.timelines < timelines.length;
   }
 
   private async attend(): Promise<void> {

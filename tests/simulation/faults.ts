@@ -48,6 +48,9 @@ export const clusterKinds = [
 export const splitKinds = ['split', 'grow'] as const;
 /** Drawn only on request. */
 export const furtherKinds = ['set-replication', 'lost-answers'] as const;
+/** The operator's mistakes in the whole-store simulation (`store/mistakes.ts`). */
+export const mistakeKinds = ['clone', 'duplicate-name', 'swap', 'allowed-stop'] as const;
+export type MistakeKind = (typeof mistakeKinds)[number];
 /** The operator's actions in the whole-store simulation (`store/operator.ts`). */
 export const actionKinds = [
   'configure',
@@ -65,6 +68,7 @@ export const actionKinds = [
   'promote',
   'resync',
   'break-lock',
+  ...mistakeKinds,
 ] as const;
 export type ActionKind = (typeof actionKinds)[number];
 export type FaultKind =
@@ -72,6 +76,8 @@ export type FaultKind =
   | ActionKind;
 
 export const isAction = (kind: FaultKind): kind is ActionKind => actionKinds.some((action) => action === kind);
+
+export const isMistake = (kind: string): kind is MistakeKind => mistakeKinds.some((mistake) => mistake === kind);
 
 export type Fault = {
   readonly kind: FaultKind;

@@ -110,6 +110,8 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'revision-reused-after-recovery': store('recovery', ['revision']),
   'old-majority-serves': store('recovery', ['generation']),
   'older-survivor-chosen': store('recovery,move', ['state-machine safety', 'leader completeness']),
+  'foreign-map-adopted': store('new-cluster,old-machines', ['map history']),
+  'ready-while-lagging': store('allowed-stop', ['allowed stop']),
   'snapshot-ignores-decisions': store('snapshot', ['snapshot'], 'reorder,slow-disk'),
   'snapshot-without-pause': store('snapshot', ['snapshot'], 'reorder,slow-disk'),
   'snapshot-reads-later-values': store('snapshot', ['snapshot']),

@@ -58,6 +58,8 @@ export class Network {
   private inboxes = 0;
   /** Sees every message before random faults apply. Returning false drops it. */
   watch: (passage: Passage) => boolean = () => true;
+  /** Whether the subscriptions of `to` exist for `from` at all. No fault changes that. */
+  hasRoute: (from: string, to: string) => boolean = () => true;
   /** Whether a message with this subject may be duplicated. */
   mayDouble: (subject: string) => boolean = () => true;
   /** Whether duplication also repeats whole snapshot transfers, so late that the receiver has newer entries. */
@@ -100,6 +102,7 @@ export class Network {
 
   /** Whether the server of `from` still believes that `to`'s subscriptions can be reached. */
   private isReachable(from: string, to: string): boolean {
+    if (!this.hasRoute(from, to)) return false;
     if (this.cuts.size === 0) return true;
     const cut = this.cuts.get(`${from}>${to}`);
     return from === to || cut === undefined || this.world.nowMs < cut.noticedAtMs;

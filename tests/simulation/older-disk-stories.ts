@@ -17,7 +17,7 @@ export const story = (options: ClusterScenarioOptions, body: Parameters<typeof c
     await body(t, s);
   });
 
-export const threeOf = (s: ClusterScenario) => s.cluster.founders as readonly [SimNode, SimNode, SimNode];
+export const threeOf = (s: ClusterScenario) => s.cluster.founders as [SimNode, SimNode, SimNode];
 export const shard1 = 1 as ShardId;
 /** The number of keys that a scenario writes after the copy. */
 export const keys = 8;

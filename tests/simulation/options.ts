@@ -5,7 +5,7 @@ import { usualClusterKinds } from './cluster-simulation.js';
 import { clusterKinds, type FaultKind, faultKinds, furtherKinds } from './faults.js';
 import type { Mode } from './mode.js';
 import { type MutantName, mutantNames, seededMutantNames } from './mutants.js';
-import { type Feature, features, type Preset } from './store/features.js';
+import { type Feature, features, type Preset, prerequisites } from './store/features.js';
 
 export const usage = `npm run sim -- [options]
 
@@ -99,9 +99,7 @@ function presetOf(
     ...Object.entries(presets).flatMap(([flag, feature]) => (given.has(flag) ? [feature] : [])),
   ];
   const off = lists.off === 'others' ? features.filter((feature) => !on.includes(feature)) : list('off');
-  const both = on.find((feature) =>
-    off.includes(feature === 'promotion' && off.includes('mirror') ? 'mirror' : feature),
-  );
+  const both = on.find((feature) => off.includes(feature) || off.includes(prerequisites.get(feature) ?? feature));
   if (both !== undefined) throw new RangeError(`${both} is switched on and off`);
   return { on, off };
 }

@@ -4,8 +4,9 @@
  */
 import test from '#ava';
 import { isFullRun } from '../support/sampled.js';
+import { mistakeKinds } from './faults.js';
 import type { SeedResult } from './mode.js';
-import { boundSample, type Coverage, lockSample, simulationSample, sum, valueSample } from './samples.js';
+import { boundSample, type Coverage, lockSample, missing, simulationSample, sum, valueSample } from './samples.js';
 import { type Feature, features } from './store/features.js';
 
 const some =
@@ -43,6 +44,16 @@ const samples: readonly (readonly [flags: readonly string[], seeds: number, cove
         Number(pairs.includes('batching + jetstream')),
       ),
     },
+  ],
+  [
+    storeFlags(mistakeKinds, ['bulk', 'mirror']),
+    1,
+    { 'every mistake': (all) => missing(all, [...mistakeKinds, 'stop-refused-during-snapshot']) === 0 },
+  ],
+  [
+    storeFlags(['new-cluster', 'old-machines'], ['bulk', 'mirror']),
+    1,
+    { 'an old machine that withdrew': (all) => missing(all, ['stray-withdrawn']) === 0 },
   ],
   [['--value-files'], 1, { 'reclaimed value files': some(({ valueFiles }) => valueFiles) }],
 ];

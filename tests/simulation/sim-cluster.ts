@@ -37,6 +37,7 @@ import { CatchUpCheck } from './catch-up-check.js';
 import { Checks, Violation } from './checks.js';
 import { ClusterChecks } from './cluster-checks.js';
 import { Network } from './network.js';
+import type { Machine } from './sim-disk.js';
 import { type NodeParts, type NodeSettings, SimNode } from './sim-node.js';
 import type { World } from './world.js';
 
@@ -166,10 +167,12 @@ export class SimCluster {
     };
   }
 
-  /** Adds a stopped machine with the id of `node`. Its disk is empty, or a copy of the node's present disk. */
-  duplicate(node: SimNode, disk: 'empty' | 'cloned'): SimNode {
-    const duplicate = new SimNode(node.id, this.nodeParts, `${node.name}-${this.duplicates.length + 2}`);
+  /** Adds a stopped machine with the id of `node`. Its disk is empty, a copy of the node's present disk, or the given one. */
+  duplicate(node: SimNode, disk: 'empty' | 'cloned' | Machine): SimNode {
+    const name = `${node.name}-${this.duplicates.length + 2}`;
+    const duplicate = new SimNode(node.id, this.nodeParts, name, typeof disk === 'string' ? undefined : disk);
     if (disk === 'cloned') node.machine.image(duplicate.machine)();
+    duplicate.replaces = node.replaces;
     this.duplicates.push(duplicate);
     return duplicate;
   }

@@ -2,6 +2,7 @@
  * The simulated machine of a node: the disks of the log and the engine, and the staging files of snapshots. A machine
  * crash loses exactly what was not durable. A process crash keeps what was handed to the operating system.
  */
+import { crc32 } from 'node:zlib';
 import { firstFeatureLevel } from '../../src/base/index.js';
 import type { DiskSpace } from '../../src/node/multiraft/index.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
@@ -34,6 +35,8 @@ export type DiskWeather = {
   leftBytes: number;
   /** Writes of the log do not return before this moment. */
   hangsUntilMs: number;
+  /** Received snapshots are not stored before this moment. */
+  snapshotsHangUntilMs: number;
   /** The next write fails with EIO. */
   failNext: boolean;
 };
@@ -44,6 +47,7 @@ export const fairWeather: DiskWeather = {
   isFull: false,
   leftBytes: Number.POSITIVE_INFINITY,
   hangsUntilMs: 0,
+  snapshotsHangUntilMs: 0,
   failNext: false,
 };
 
@@ -112,6 +116,13 @@ export class Machine {
     };
   }
 
+  /** A checksum of the identity, the log and the engine's records, wherever their values are stored. */
+  get checksum(): number {
+    const log = [...this.inodes.values()].map(({ durable }) => durable);
+    const records = this.engine.dump().flatMap(([key, value]) => [key, this.values.resolve(value)]);
+    return crc32(Buffer.concat([Buffer.from(this.identity ?? ''), ...log, ...records]));
+  }
+
   /** Like `image`, for the log only. */
   logImage(): () => void {
     const putFilesBack = imageOf([this.inodes]);
@@ -159,8 +170,8 @@ export class Machine {
     this.life?.schedule(delayMs, action);
   }
 
-  private soon(): Promise<void> {
-    return new Promise((resolve) => this.after(0.02 + this.world.fraction() * this.weather.slowMs, resolve));
+  private soon(extraMs = 0): Promise<void> {
+    return new Promise((resolve) => this.after(extraMs + 0.02 + this.world.fraction() * this.weather.slowMs, resolve));
   }
 
   /** Ends the process. With `power` the machine fails too, and loses what was not durable. */
@@ -364,7 +375,7 @@ export class Machine {
             await this.soon();
           },
           finish: async (): Promise<StagedSnapshot> => {
-            await this.soon();
+            await this.soon(Math.max(0, this.weather.snapshotsHangUntilMs - this.world.nowMs));
             this.staged.set(path, Buffer.concat(pieces));
             return { path };
           },

@@ -107,7 +107,6 @@ const isInjected = (error: unknown): boolean => {
 };
 
 export class SimNode {
-  readonly machine: Machine;
   readonly clockFault: ClockFault = { rate: 1, wallOffsetMs: 0 };
   life: Life | undefined;
   endpoint: Endpoint | undefined;
@@ -145,9 +144,8 @@ export class SimNode {
     private readonly parts: NodeParts,
     /** The machine's name on the network and in the trace. It differs from `id` where two machines have one node id. */
     public name: string = id,
-  ) {
-    this.machine = new Machine(parts.world);
-  }
+    readonly machine = new Machine(parts.world),
+  ) {}
 
   get isUp(): boolean {
     return this.life !== undefined && !this.life.isDead;

@@ -78,6 +78,10 @@ export class World {
     };
   }
 
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.at(ms, resolve));
+  }
+
   /** Ends the run at once with this failure. */
   fail(error: unknown): void {
     this.failure ??= error;

@@ -29,12 +29,8 @@ export class Disaster {
     private readonly site: Site,
   ) {}
 
-  private sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => this.run.world.at(ms, resolve));
-  }
-
   private async until(isSo: () => boolean): Promise<void> {
-    while (!isSo()) await this.sleep(50);
+    while (!isSo()) await this.run.world.sleep(50);
   }
 
   /** Returns false if the cluster's state does not allow a disaster now. */
@@ -47,17 +43,17 @@ export class Disaster {
       .sort((a, b) => a.place - b.place);
     const count = Math.min(members.length - 1, world.between(2, 3));
     this.beginChanges();
-    await this.sleep(world.between(0, 60));
+    await world.sleep(world.between(0, 60));
     // Some survivors lag first, so that they differ and lack acknowledged writes.
     for (const { node } of members.slice(count)) {
       if (world.chance(0.5)) continue;
       for (const { node: other } of members.slice(0, count))
         site.network.cut(other.id, node.id, Number.POSITIVE_INFINITY);
       this.beginChanges();
-      await this.sleep(world.between(20, 600));
+      await world.sleep(world.between(20, 600));
     }
     if (world.chance(0.4)) this.giveUpReplicas(world.pick(members.slice(count)).node);
-    await this.sleep(world.between(0, 3));
+    await world.sleep(world.between(0, 3));
     for (const { node } of members.slice(0, count)) cluster.kill(node, true);
     // A node that is joining may be in a map that is lost.
     for (const node of cluster.nodes.filter((one) => members.every(({ node }) => node !== one)))
@@ -80,7 +76,7 @@ export class Disaster {
       node.install(false);
       this.revive(node);
     }
-    await this.sleep(leaseTtlMs);
+    await world.sleep(leaseTtlMs);
     site.locksHeldSinceMs = Number.POSITIVE_INFINITY;
     await this.repeat(() => site.asAdministrator((client) => order(client, { op: 'releaseLocks' }, orderTimeoutMs)));
     return true;
@@ -128,7 +124,7 @@ export class Disaster {
         this.site.trace('admin', 'a step of the recovery failed', { error: String(error) });
         if (attempt === maxAttempts) throw new Violation('recovery', `${error}${this.site.cluster.describe()}`);
         expected(error);
-        await this.sleep(300);
+        await this.run.world.sleep(300);
       }
     }
   }
@@ -197,7 +193,7 @@ export class Disaster {
     const { site } = this;
     const { cluster } = site;
     await this.until(() => !site.hasFaults && cluster.members.every(({ isServing }) => isServing));
-    await this.sleep(1000);
+    await site.world.sleep(1000);
     // A survivor that was still stopping a moment ago is restarting now.
     await this.until(() => cluster.members.every(({ isServing }) => isServing));
     const returning = lost.filter(({ lastMap }) => lastMap?.lineage !== undefined);

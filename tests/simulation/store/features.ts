@@ -1,5 +1,6 @@
 /** The features that a seed of the whole-store simulation enables, and the table of how often each pair interacted. */
-import type { World } from '../world.js';
+import { mistakeKinds } from '../faults.js';
+import { World } from '../world.js';
 
 /** These features interact only if they took effect in the same bucket, or in its copies and mirrors. */
 const bucketFeatures = [
@@ -44,9 +45,18 @@ const clusterFeatures = [
   'burst',
 ] as const;
 
-export const features = [...bucketFeatures, ...clusterFeatures] as const;
+/** The operator's mistakes, which count as cluster features. */
+const mistakes = [...mistakeKinds, 'old-machines'] as const;
+
+export const features = [...bucketFeatures, ...clusterFeatures, ...mistakes] as const;
 export type Feature = (typeof features)[number];
-type ClusterFeature = (typeof clusterFeatures)[number];
+type ClusterFeature = (typeof clusterFeatures | typeof mistakes)[number];
+
+/** The features that require another. */
+export const prerequisites: ReadonlyMap<Feature, Feature> = new Map([
+  ['promotion', 'mirror'],
+  ['old-machines', 'new-cluster'],
+]);
 
 export type Preset = { readonly on?: readonly Feature[]; readonly off?: readonly Feature[] };
 
@@ -54,10 +64,17 @@ export type Preset = { readonly on?: readonly Feature[]; readonly off?: readonly
 export function drawFeatures(world: World, { on = [], off = [] }: Preset): ReadonlySet<Feature> {
   const share = world.pick([0.3, 0.5, 0.8]);
   // Thousands of keys make a run several times slower.
-  const drawn = features.filter((feature) => world.chance(feature === 'bulk' ? share / 6 : share));
-  const chosen = new Set([...drawn, ...on].filter((feature) => !off.includes(feature)));
-  if (off.includes('mirror')) chosen.delete('promotion');
-  if (chosen.has('promotion')) chosen.add('mirror');
+  const drawn = [...bucketFeatures, ...clusterFeatures].filter((feature) =>
+    world.chance(feature === 'bulk' ? share / 6 : share),
+  );
+  // Mistakes prolong a run. They have their own random numbers, so that adding one leaves the other draws of a seed alone.
+  const aside = new World(~world.seed);
+  const made = mistakes.filter(() => aside.chance(0.6 * share));
+  const chosen = new Set([...drawn, ...made, ...on].filter((feature) => !off.includes(feature)));
+  for (const [feature, required] of prerequisites) {
+    if (off.includes(required)) chosen.delete(feature);
+    if (chosen.has(feature)) chosen.add(required);
+  }
   return chosen;
 }
 

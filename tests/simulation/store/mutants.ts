@@ -5,8 +5,12 @@
 
 import { Coordinator } from '../../../src/client/direct/transactions/coordinator.js';
 import { KeptLease } from '../../../src/client/locks/index.js';
+import { FencedBus } from '../../../src/node/cluster/fenced-bus.js';
+import { ClaimedDirectory } from '../../../src/node/daemon/identity.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
+import { LocalMap } from '../../../src/node/multiraft/index.js';
 import { LedBucket } from '../../../src/node/multiraft/quotas/led-bucket.js';
+import { ClusterHealth } from '../../../src/protocol/health/index.js';
 import { WildcardFilter } from '../../../src/protocol/wire/index.js';
 import { catchUpMutants } from '../catch-up-mutants.js';
 import { clientMutants } from '../client-mutants.js';
@@ -52,6 +56,21 @@ function scopeNotStored(): void {
   };
 }
 
+/** A node requests maps from any cluster of its name, and ignores the cluster id in them. */
+function foreignMapAdopted(): void {
+  const { route } = FencedBus.prototype;
+  FencedBus.prototype.route = function (this: FencedBus, subject) {
+    return /\.(map|manager)$/.test(subject) ? subject : route.call(this, subject);
+  };
+  LocalMap.prototype.isForeign = () => false;
+  ClaimedDirectory.prototype.recordClusterId = async () => {};
+}
+
+/** The health model counts every running voter as caught up. */
+function readyWhileLagging(): void {
+  ClusterHealth.prototype.lagOf = () => undefined;
+}
+
 export const storeMutants = {
   ...leaseMeetingMutants,
   ...mirrorMutants,
@@ -68,4 +87,6 @@ export const storeMutants = {
   'kept-ttl-restarts': keptTtlRestarts,
   'filter-is-prefix': filterIsPrefix,
   'scope-not-stored': scopeNotStored,
+  'foreign-map-adopted': foreignMapAdopted,
+  'ready-while-lagging': readyWhileLagging,
 } as const;

@@ -37,7 +37,8 @@ const connectorTo =
     };
   };
 
-export async function serve(site: Site, { life, endpoint, services }: SimNode): Promise<void> {
+export async function serve(site: Site, node: SimNode): Promise<void> {
+  const { life, endpoint, services } = node;
   if (life === undefined || endpoint === undefined) return;
   const started = await services?.start({
     ...{ subjectPrefix, jetstreamDomain, jetstreamDefault: true },
@@ -46,5 +47,5 @@ export async function serve(site: Site, { life, endpoint, services }: SimNode): 
     connectLeaf: () => new SimLeaf(site.network, endpoint),
     ...(site.source && { connectRemote: connectorTo(site.source.network, life, site.world.fork()) }),
   });
-  if (started !== undefined) site.onOrderedReads(life, started.watches.ordered);
+  if (started !== undefined && site.cluster.nodes.includes(node)) site.onOrderedReads(life, started.watches.ordered);
 }

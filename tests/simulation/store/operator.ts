@@ -6,12 +6,14 @@ import type { RingraftClient } from '../../../src/client/direct/index.js';
 import { evictionPolicies, type RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
 import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../src/tools/backup-targets/index.js';
-import type { ActionKind } from '../faults.js';
+import { type ActionKind, isMistake, type MistakeKind } from '../faults.js';
 import { paddingBuckets } from '../large-map.js';
 import type { Life } from '../life.js';
 import { Disaster } from './disaster.js';
 import type { Mirroring } from './mirroring.js';
+import { type Step, stepOf } from './mistakes.js';
 import { clusterName } from './node-services.js';
+import { OldMachines } from './old-machines.js';
 import { replayInto } from './ordered-load.js';
 import { expected } from './program.js';
 import { Call } from './reads.js';
@@ -21,6 +23,7 @@ import { orderTimeoutMs, type Site } from './site.js';
 
 /** The operator interrupts a command that takes longer. */
 const hangTimeoutMs = 12_000;
+const stepEveryMs = 250;
 const bulkKeys = 1500;
 
 type Command = { readonly client: RingraftClient; readonly clock: Life['clock']; readonly signal: AbortSignal };
@@ -36,8 +39,10 @@ export function command<T>(site: Site, work: (command: Command) => Promise<T>): 
 
 export class Operator {
   readonly done = new Map<ActionKind, number>();
+  oldMachines: OldMachines | undefined;
   private line = Promise.resolve();
   private waiting = 0;
+  private openMistakes = 0;
   private readonly storage = new MemoryStorage(Number.POSITIVE_INFINITY);
   /** The newest backup of each bucket, or undefined if its time is unknown. */
   private backedUp: ReadonlyMap<string, Backup> | undefined;
@@ -53,17 +58,36 @@ export class Operator {
     return this.waiting === 0;
   }
 
+  get isMakingMistakes(): boolean {
+    return this.openMistakes > 0;
+  }
+
+  private append(work: () => Promise<void>): void {
+    this.line = this.line.then(work).catch((error: unknown) => this.run.world.fail(error));
+  }
+
   private enqueue(work: () => Promise<unknown>): void {
     this.waiting++;
-    this.line = this.line
-      .then(work)
-      .then(() => void this.waiting--)
-      .catch((error: unknown) => this.run.world.fail(error));
+    this.append(() => work().then(() => void this.waiting--));
+  }
+
+  /** Other commands run between the steps. */
+  private repeat(step: Step): void {
+    const attempt = async (): Promise<void> => {
+      if (await step()) this.openMistakes--;
+      else this.run.world.at(stepEveryMs, () => this.append(attempt));
+    };
+    this.openMistakes++;
+    this.append(attempt);
   }
 
   /** `strength` chooses the bucket. */
   act(kind: ActionKind, strength: number): void {
     const { site, run } = this;
+    if (isMistake(kind)) {
+      this.repeat(stepOf(kind, run, site));
+      return;
+    }
     const bucket = mainBuckets[strength < 0.75 ? 0 : 1];
     this.enqueue(async () => {
       if (!run.isLoaded) return;
@@ -82,7 +106,7 @@ export class Operator {
   }
 
   /** Returns false if there was nothing to do. */
-  private async carryOut(kind: ActionKind, bucket: string): Promise<boolean> {
+  private async carryOut(kind: Exclude<ActionKind, MistakeKind>, bucket: string): Promise<boolean> {
     const { site } = this;
     switch (kind) {
       case 'configure':
@@ -155,7 +179,7 @@ export class Operator {
     for (const name of [...mainBuckets, ...(run.has('leaderless') ? [setBucket] : [])]) {
       while (site.eras.of(name) === undefined) {
         await command(site, (parts) => this.create(parts, name)).catch(expected);
-        await new Promise((resolve) => run.world.at(50, () => resolve(undefined)));
+        await run.world.sleep(50);
       }
     }
     if (run.hasLargeMap) await this.padMap();
@@ -171,7 +195,7 @@ export class Operator {
       await command(site, ({ client }) =>
         Promise.all(missing.map((order) => runBucketCommand(client, order, orderTimeoutMs).catch(expected))),
       ).catch(expected);
-      await new Promise((resolve) => run.world.at(50, () => resolve(undefined)));
+      await run.world.sleep(50);
     }
   }
 
@@ -285,12 +309,17 @@ export class Operator {
   private async newCluster(): Promise<boolean> {
     const { site, run } = this;
     if (site.lineageSinceMs > run.world.nowMs) return false;
-    site.replaceCluster();
+    if (run.has('old-machines')) {
+      const oldMachines = new OldMachines(run, site);
+      this.oldMachines = oldMachines;
+      await oldMachines.replaceCluster();
+      this.repeat(() => oldMachines.step());
+    } else site.replaceCluster();
     run.effects.noteForAll('new-cluster');
     const hasBackup = this.done.has('backup') && run.world.chance(0.7);
     for (let tries = 0; hasBackup && tries < 30; tries++) {
       if ((await this.restoreWith({}).catch(expected)) !== undefined) break;
-      await new Promise((resolve) => run.world.at(100, () => resolve(undefined)));
+      await run.world.sleep(100);
     }
     await this.createMissing();
     return true;

@@ -1,7 +1,15 @@
 /** Draws the faults and the operator's actions of a run. They are data, so that a failing run can be repeated with fewer of them. */
 import { supports } from '../../../src/base/index.js';
 import { drawClusterFaults } from '../cluster-faults.js';
-import { type ActionKind, clusterKinds, drawFaults, type Fault, type FaultKind, splitKinds } from '../faults.js';
+import {
+  type ActionKind,
+  clusterKinds,
+  drawFaults,
+  type Fault,
+  type FaultKind,
+  isMistake,
+  splitKinds,
+} from '../faults.js';
 import type { Feature } from './features.js';
 import type { Run } from './run.js';
 import { machines } from './site.js';
@@ -38,7 +46,7 @@ function drawActions(run: Run, untilMs: number): readonly Fault[] {
   // Disasters wait for an upgrade from release 0.2.
   const fromMs = supports(run.firstLevel, 'lineage') ? 0 : Math.floor(untilMs / 3);
   const actions = [...run.features].flatMap((feature) => {
-    const story = stories[feature] ?? [];
+    const story = isMistake(feature) ? [feature] : (stories[feature] ?? []);
     const times = story
       .map(() => world.between(['rollback', 'new-cluster', 'recovery'].includes(feature) ? fromMs : 0, untilMs))
       .sort((a, b) => a - b);
@@ -55,7 +63,9 @@ function drawTroubles(run: Run, untilMs: number, allowed: readonly FaultKind[]):
   const some = (feature: Feature, kinds: readonly FaultKind[], most: number): readonly Fault[] =>
     run.has(feature) ? drawFaults(world, { ...plan, most, kinds }) : [];
   const kinds = allowed.filter((kind) => kind !== 'update' && (run.has('move') || !moveKinds.includes(kind)));
-  const updates = Array.from({ length: machines + 1 }, () => some('upgrade', ['update'], 1)).flat();
+  // Some clusters are lost before their upgrade.
+  const staysOld = run.has('old-machines') && supports(run.firstLevel, 'lineage') && world.chance(0.5);
+  const updates = Array.from({ length: staysOld ? 0 : machines + 1 }, () => some('upgrade', ['update'], 1)).flat();
   return [
     ...drawClusterFaults(world, { ...plan, kinds }),
     ...some('move', ['join'], 1).map((join) => ({ ...join, atMs: Math.floor(join.atMs / 2) })),

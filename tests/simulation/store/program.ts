@@ -67,7 +67,8 @@ export class Program {
     try {
       while (goesOn()) {
         await pause(this.clock, this.between(1, thinkMs));
-        if (goesOn()) await step().catch(expected);
+        const isSkipped = this.site.world.chance(1 - this.site.loadShare);
+        if (goesOn() && !isSkipped) await step().catch(expected);
       }
     } catch (error) {
       this.site.world.fail(error);

@@ -23,6 +23,8 @@ export class Run {
   /** False once the workloads must start no new operation. */
   isLoaded = true;
   readonly counts = { ok: 0, refused: 0, failed: 0, unknown: 0 };
+  /** How often each mistake of the operator, and each of its variants, has happened. */
+  readonly mistakes = new Map<string, number>();
   /** World time at which each value was made, right before a client sent it. */
   readonly issuedMs = new Map<string, number>();
   /** Trims, and expiries after a replay, reset the watchers of an ordered bucket, which would hide what they miss. */
@@ -44,6 +46,10 @@ export class Run {
     this.hasReplays = this.has('ordered') && world.chance(0.3);
     this.isMirrorOrdered =
       this.has('ordered') && this.has('mirror') && supports(this.firstLevel, 'orderedBuckets') && world.chance(0.8);
+  }
+
+  count(mistake: string): void {
+    this.mistakes.set(mistake, (this.mistakes.get(mistake) ?? 0) + 1);
   }
 
   has(feature: Feature): boolean {

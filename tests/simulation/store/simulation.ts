@@ -170,12 +170,18 @@ class StoreSimulation {
     const atRest = new AtRest(run, sites);
     this.trace('fault', 'all faults end');
     for (const site of sites) site.endFaults();
-    await atRest.until(() => {
-      // Some nodes were stopping when the faults ended.
-      for (const node of sites.flatMap(({ cluster }) => cluster.nodes)) node.start();
-      return operator.isIdle ? undefined : 'the operator finishes';
-    });
+    const untilOperator = (isDone: () => boolean, what: string): Promise<void> =>
+      atRest.until(() => {
+        // Some nodes were stopping when the faults ended.
+        for (const node of sites.flatMap(({ cluster }) => cluster.nodes)) node.start();
+        return isDone() ? undefined : `the operator ${what}`;
+      });
+    await untilOperator(() => operator.isIdle, 'finishes');
     await world.runUntil(world.nowMs + 1000);
+    // The remaining mistakes mostly wait, and the full load would make that the costliest part of the run.
+    for (const site of sites) site.loadShare = 0.1;
+    await untilOperator(() => !operator.isMakingMistakes, 'has an opportunity for each mistake');
+    await operator.oldMachines?.untilWithdrawn(atRest);
     run.isLoaded = false;
     // A rollback may have returned to the time between a bucket's removal and its recreation.
     operator.setUp();
@@ -195,6 +201,7 @@ class StoreSimulation {
     const nodes = sites.flatMap(({ cluster }) => cluster.nodes);
     if (nodes.some(({ machine }) => machine.values.counts.writes > 0)) run.effects.noteForAll('value-files');
     await atRest.judgeRemoved();
+    await operator.oldMachines?.judgeData(atRest);
   }
 
   async result(): Promise<RunResult> {
@@ -208,7 +215,7 @@ class StoreSimulation {
       failure = { check, message: messageOf(error) };
       this.options.onTrace?.(`FAILED ${error instanceof Error ? (error.stack ?? error.message) : String(error)}`);
     }
-    const injected = new Map<string, number>(this.operator.done);
+    const injected = new Map<string, number>([...this.operator.done, ...run.mistakes]);
     for (const [kind, count] of sites.flatMap(({ injections }) => injections.flatMap((one) => [...one.injected])))
       injected.set(kind, (injected.get(kind) ?? 0) + count);
     const sum = (of: (site: Site) => number): number => sites.reduce((total, site) => total + of(site), 0);

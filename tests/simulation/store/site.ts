@@ -16,6 +16,7 @@ import type { KeptIndex } from '../recovery-truth.js';
 import { SimCluster } from '../sim-cluster.js';
 import type { NodeParts, NodeSettings } from '../sim-node.js';
 import type { World } from '../world.js';
+import { Disturbances } from './disturbances.js';
 import { Eras } from './eras.js';
 import type { Effects } from './features.js';
 import { clusterName, serve, subjectPrefix } from './node-services.js';
@@ -45,6 +46,15 @@ export type SiteParts = {
   readonly hasSmallMessages: boolean;
 };
 
+type Founding = {
+  /** The first letter of the node ids. */
+  readonly letter?: string;
+  /** The values of `kvd --replace-cluster`. */
+  readonly replaces?: readonly string[];
+  /** The delay before the founding nodes start. */
+  readonly afterMs?: number;
+};
+
 export class Site {
   readonly world: World;
   readonly name: string;
@@ -72,6 +82,8 @@ export class Site {
   cluster!: SimCluster;
   /** Whether a promoted mirror may have copied leased keys without their leases. */
   keepsLeasedKeys = false;
+  /** The share of their steps that the clients take. */
+  loadShare = 1;
   /** The number of operations checked against the oracle. */
   judged = 0;
   /** World time since which the feature level is at least that of release 0.3, which identifies histories. */
@@ -80,6 +92,7 @@ export class Site {
   onMapChange: () => void = () => {};
   /** Called whenever a node has started its services. */
   onOrderedReads: (life: Life, reads: OrderedReads) => void = () => {};
+  private readonly disturbances = new Disturbances();
   private orders!: ClusterOrders;
   private faults: readonly Fault[] = [];
   private faultsBeginMs = 0;
@@ -94,8 +107,22 @@ export class Site {
     this.network.mayDouble = (subject) =>
       ![`${subjectPrefix}.`, '$JS.', '$KV.'].some((root) => subject.startsWith(root));
     this.recentBytes = parts.world.pick([1000, 100_000]);
-    this.clients.push(`${this.name}-admin`);
+    this.clients.push(this.adminName);
     this.found(parts.firstLevel);
+  }
+
+  get adminName(): string {
+    return `${this.name}-admin`;
+  }
+
+  get settings(): NodeSettings {
+    return this.parts.settings;
+  }
+
+  /** Whether no fault affects the nodes in this period, which may reach into the future. */
+  isUndisturbed(fromMs: number, untilMs = this.world.nowMs): boolean {
+    const isDamaged = (): boolean => this.cluster.members.some(({ machine }) => machine.engine.isDamaged);
+    return !this.disturbances.overlap(fromMs, untilMs) && !isDamaged();
   }
 
   get timeline(): Timeline {
@@ -133,17 +160,19 @@ export class Site {
     return this.hasClockJumped || this.faults.some(({ kind }) => kind === 'clock-jump');
   }
 
-  private found(level: number): void {
+  private found(level: number, { letter = 'n', replaces = [], afterMs = 0 }: Founding = {}): void {
     const { world, trace, settings } = this.parts;
     const founders = world.pick([3, 3, 4]);
     const cluster = new SimCluster(
       world,
       {
         ...{ founders, spares: machines - founders, shards: world.pick([1, 2, 3]), replication: 3 },
-        ...{ settings, network: this.network, letter: this.source === undefined ? 'n' : 'm' },
+        ...{ settings, network: this.network, letter: this.source === undefined ? letter : 'm' },
         management: { downAfterMs: world.pick([3000, 6000]), maxMoves: world.pick([1, 4]) },
         gossip: { periodMs: 500, pingTimeoutMs: 100 },
-        onStore: (store, node) => recordChanges(this, store, node),
+        onStore: (store, node) => {
+          if (this.cluster.nodes.includes(node)) recordChanges(this, store, node);
+        },
         onServing: (node) => void serve(this, node).catch((error: unknown) => world.fail(error)),
       },
       trace,
@@ -174,7 +203,8 @@ export class Site {
       boundWork(world, node.id, node.machine.engine);
       node.highestLevel = level;
       node.isRetired = cluster.spares.includes(node);
-      node.start();
+      node.replaces = replaces;
+      world.at(afterMs, () => node.start());
     }
   }
 
@@ -195,7 +225,7 @@ export class Site {
 
   /** Runs one command on a separate connection, as kvctl does. */
   async asAdministrator<T>(work: (client: RingraftClient, life: Life) => Promise<T>): Promise<T> {
-    const life = new Life(`${this.name}-admin`, this.world, { rate: 1, wallOffsetMs: 0 });
+    const life = new Life(this.adminName, this.world, { rate: 1, wallOffsetMs: 0 });
     const bus = this.network.connect(life.name, life);
     const { clock } = life;
     try {
@@ -215,6 +245,7 @@ export class Site {
   beginFaults(faults: readonly Fault[]): void {
     this.faults = faults;
     this.faultsBeginMs = this.world.nowMs;
+    this.disturbances.addFaults(faults, this.faultsBeginMs);
     this.injection.plan(faults);
   }
 
@@ -223,6 +254,7 @@ export class Site {
     for (const node of this.cluster.nodes.filter(({ isOld }) => isOld)) {
       node.install(false);
       node.crash(false);
+      this.disturbances.add(this.world.nowMs, 0);
     }
     this.faults = [];
     this.injection.heal();
@@ -233,14 +265,16 @@ export class Site {
   }
 
   /** Destroys every machine, and starts an empty cluster of another shape under the same name. */
-  replaceCluster(): void {
+  replaceCluster(founding: Founding = {}): void {
     this.trace(this.name, 'the cluster is founded anew');
     this.cluster.destroy();
+    this.cluster.onChange = () => {};
+    this.cluster.onMapSaved = () => {};
     this.injection.heal();
     this.timelines.push(new Timeline());
     this.losses = 0;
     this.lostTimelines = [];
-    this.found(newestFeatureLevel);
+    this.found(newestFeatureLevel, founding);
     this.eras.onMap({ ...this.cluster.map, buckets: [] }, this.timeline);
     const passedMs = this.world.nowMs - this.faultsBeginMs;
     const later = this.faults.filter(({ atMs }) => atMs > passedMs);

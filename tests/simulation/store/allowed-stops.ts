@@ -1,0 +1,131 @@
+/**
+ * An operator who stops one node after another, each as soon as the health model allows it. Such a stop must not halt
+ * any shard for longer than an election. A stopped node misses so many writes that it needs a snapshot, which its disk
+ * takes longer than an election to store, so the model has to refuse the next stop for a while.
+ */
+import { allShards, type MapShard } from '../../../src/protocol/wire/index.js';
+import { fetchHealth } from '../../../src/tools/health/index.js';
+import { Violation } from '../checks.js';
+import { clusterBucket, type SimCluster } from '../sim-cluster.js';
+import type { SimNode } from '../sim-node.js';
+import { expected } from './program.js';
+import type { Run } from './run.js';
+import type { Site } from './site.js';
+
+const timeoutMs = 300;
+const checkEveryMs = 20;
+const filler = 'x'.repeat(4000);
+const maxFillerWrites = 60;
+const maxCheckedStops = 4;
+
+const replicasOn = (node: SimNode | undefined) => [...(node?.host?.replicas() ?? [])];
+const replicaOn = (node: SimNode | undefined, id: number) => replicasOn(node).find(({ shardId }) => shardId === id);
+
+/** Whether the shard's leader has committed in its term, and a running majority has all committed entries. */
+function canCommit(cluster: SimCluster, { id }: MapShard): boolean {
+  const leader = replicaOn(cluster.leaderOf(id), id)?.raft;
+  if (leader === undefined || leader.term(leader.commitIndex) !== leader.currentTerm) return false;
+  const current = cluster.nodes
+    .flatMap((node) => replicaOn(node, id) ?? [])
+    .filter(({ raft }) => raft.currentTerm === leader.currentTerm && raft.lastIndex >= leader.commitIndex);
+  return [leader.configuration.voters, leader.configuration.outgoing].every(
+    (side) => side.length === 0 || 2 * current.filter(({ replicaId }) => side.includes(replicaId)).length > side.length,
+  );
+}
+
+export class AllowedStops {
+  private checkedStops = 0;
+  /** Whether the model has refused a stop while a node waited for a snapshot, and no fault could explain the refusal. */
+  private wasRefused = false;
+  /** A follower waits for up to two election timeouts, and a split vote takes a second round. */
+  private readonly maxHaltMs: number;
+  /** Whether the operator asks about the whole cluster, as `kvctl node ready` does, or about the node to stop. */
+  private readonly asksForCluster: boolean;
+
+  constructor(
+    private readonly run: Run,
+    private readonly site: Site,
+  ) {
+    this.maxHaltMs = 4 * site.settings.raft.electionTimeoutMs;
+    this.asksForCluster = run.world.chance(0.5);
+  }
+
+  /** Stops and restarts a node if that is allowed now. Returns true when the operator has finished. */
+  async step(): Promise<boolean> {
+    const { site } = this;
+    const { cluster, world } = site;
+    const askedMs = world.nowMs;
+    const node = world.pick(cluster.members);
+    const isAllowed = await this.mayStop(node).catch(expected);
+    if (isAllowed === false && site.isUndisturbed(askedMs) && cluster.members.some((one) => this.lacksLog(one)())) {
+      if (!this.wasRefused) this.run.count('stop-refused-during-snapshot');
+      this.wasRefused = true;
+    }
+    if (isAllowed !== true || !node.isServing) return false;
+    site.trace('admin', 'the health model allows a stop', { node: node.id });
+    this.run.count('allowed-stop');
+    const isLast = this.wasRefused || this.checkedStops + 1 >= maxCheckedStops;
+    const needsSnapshot = this.lacksLog(node);
+    await this.stop(node, askedMs);
+    const isChecked = await this.untilShardsCommit(node, askedMs);
+    if (isChecked) {
+      this.checkedStops++;
+      this.run.count('allowed-stop-checked');
+      this.run.effects.noteForAll('allowed-stop');
+    }
+    if (!isLast) {
+      await this.writeUntil(needsSnapshot).catch(expected);
+      node.machine.weather.snapshotsHangUntilMs = world.nowMs + this.maxHaltMs + 1500;
+    }
+    if (!cluster.dead.has(node)) cluster.revive(node);
+    return isLast && isChecked;
+  }
+
+  private mayStop({ id }: SimNode): Promise<boolean> {
+    return this.site.asAdministrator(async (client) => {
+      const health = await fetchHealth(client, timeoutMs);
+      // A cluster with a dead member may never be ready again.
+      const asksForCluster = this.asksForCluster && this.site.cluster.dead.size === 0;
+      return asksForCluster ? health.isReady : health.reasonToKeep(id) === undefined;
+    });
+  }
+
+  /** Returns a test of whether some leader has dropped entries that the node lacks now. */
+  private lacksLog(node: SimNode): () => boolean {
+    const { cluster } = this.site;
+    const ends = replicasOn(node).map(({ shardId, raft }) => [shardId, raft.lastIndex] as const);
+    return () => ends.some(([id, end]) => (replicaOn(cluster.leaderOf(id), id)?.raft.firstIndex ?? 0) > end + 1);
+  }
+
+  private async stop(node: SimNode, askedMs: number): Promise<void> {
+    const { site } = this;
+    const { world } = site;
+    node.isRetired = true;
+    if (site.isUndisturbed(askedMs) && world.chance(0.5)) node.stop().catch((error: unknown) => world.fail(error));
+    else node.crash(world.chance(0.5));
+    while (node.isUp) await world.sleep(checkEveryMs);
+  }
+
+  /** Returns false if a fault interferes, which the model could not foresee. */
+  private async untilShardsCommit(stopped: SimNode, askedMs: number): Promise<boolean> {
+    const { site, maxHaltMs } = this;
+    const { cluster, world } = site;
+    const stoppedMs = world.nowMs;
+    for (; site.isUndisturbed(askedMs); await world.sleep(checkEveryMs)) {
+      // A shard that is configured with one replica has no margin, and the model says so.
+      const halted = allShards(cluster.map).find((shard) => shard.replicas.length > 1 && !canCommit(cluster, shard));
+      if (halted === undefined) return true;
+      if (world.nowMs - stoppedMs <= maxHaltMs) continue;
+      const problem = `shard ${halted.id} cannot commit ${maxHaltMs} ms after the stop of ${stopped.id}`;
+      throw new Violation('allowed stop', `${problem}${cluster.describe()}`);
+    }
+    return false;
+  }
+
+  private writeUntil(isEnough: () => boolean): Promise<void> {
+    return this.site.asAdministrator(async (client) => {
+      for (let count = 0; count < maxFillerWrites && !isEnough(); count++)
+        await client.put(clusterBucket.name, `filler-${count % 3}`, filler, { timeoutMs });
+    });
+  }
+}

@@ -4,7 +4,7 @@ import type { ClusterScenario } from './cluster-scenario.js';
 import type { SimCluster } from './sim-cluster.js';
 import type { SimNode } from './sim-node.js';
 
-export const small = { shards: 1, seeds: [1], management: { downAfterMs: 600_000 } };
+export const small = { shards: 1, seeds: [1, 2, 3], management: { downAfterMs: 600_000 } };
 export const idOf = ({ map }: SimCluster): string => clusterIdOf(map) ?? 'none';
 export const serving = ({ nodes }: SimCluster): string[] => nodes.filter((node) => node.isServing).map(({ id }) => id);
 export const straysOf = ({ host }: SimNode): string[] =>

@@ -2,7 +2,7 @@
 import { systemClock, systemRandom } from '../../base/index.js';
 import { initHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
-import type { ClusterMapAnswer } from '../../protocol/wire/index.js';
+import { type ClusterMapAnswer, clusterIdHeader } from '../../protocol/wire/index.js';
 import { wrongConnectOption } from './accepted-options.js';
 import { Client, defaultTimeoutMs } from './client.js';
 import { Inbox } from './inbox.js';
@@ -37,11 +37,20 @@ export async function connectClient(bus: Bus, options: ConnectOptions): Promise<
     (answer) => onAnswer(answer),
     (answer, leftMs) => serving.select(answer, leftMs),
   );
+  // A request that names this cluster would never reach its successor. Only a map request finds one.
+  const refreshMap = (): void => {
+    if (maps.ageMs() > maxScopeAgeMs) maps.fetch(defaultTimeoutMs, true).catch(() => {});
+  };
   inbox.route = (subject) => {
     const routed = serving.route(subject);
-    // Scoped requests would never reach a successor of this cluster. Only a map request finds one.
-    if (routed !== subject && maps.ageMs() > maxScopeAgeMs) maps.fetch(defaultTimeoutMs, true).catch(() => {});
+    if (routed !== subject) refreshMap();
     return routed;
+  };
+  inbox.commandHeaders = () => {
+    const id = serving.unfencedId;
+    if (id === undefined) return undefined;
+    refreshMap();
+    return { [clusterIdHeader]: id };
   };
   try {
     const answer = await maps.fetch(options.timeoutMs ?? defaultTimeoutMs);

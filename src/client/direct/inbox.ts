@@ -3,7 +3,7 @@
  * responses to single requests on `<inbox>.r<number>`.
  */
 import { assert, type Clock, type Happened, RingraftError, type Timer } from '../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import type { Bus, BusHeaders, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { inParts, isPart, PartJoiner } from '../../protocol/wire/index.js';
 
 type Waiting = {
@@ -50,6 +50,8 @@ export class Inbox {
   private closed = false;
   /** See `ServingCluster.route`. Requests for a node or for the manager pass their subject through it. */
   route: (subject: string) => string = (subject) => subject;
+  /** The headers of requests that change state. */
+  commandHeaders: () => BusHeaders | undefined = () => undefined;
 
   constructor(
     private readonly bus: Bus,
@@ -172,11 +174,12 @@ export class Inbox {
       const timer = this.clock.after(Math.max(0, timeoutMs), expire);
       const waiting: Waiting = { subject, timer, happened, resolve, reject, stream: undefined, parts: undefined };
       this.waiting.set(replyTo, waiting);
+      const headers = isOrder ? this.commandHeaders() : undefined;
       const send = (): void => {
         if (!this.waiting.has(replyTo)) return;
         try {
           for (const part of Buffer.isBuffer(payload) ? [payload] : payload)
-            this.bus.publish('client', subject, part, { replyTo });
+            this.bus.publish('client', subject, part, { replyTo, ...(headers && { headers }) });
           if (copyIntervalMs !== undefined) this.clock.after(copyIntervalMs, sendCopy);
         } catch (error) {
           this.waiting.delete(replyTo);

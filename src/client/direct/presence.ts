@@ -34,7 +34,7 @@ export class Presence {
     parts.bus.onError((_lane, { code, fields }) => {
       if (code !== 'DENIED') return;
       this.isDenied ||= [...this.pings.keys()].some(
-        ({ id }) => fields.subject === adminSubject(parts.routes.map.cluster, id),
+        ({ id }) => fields.subject === parts.routes.routeSubject(adminSubject(parts.routes.map.cluster, id)),
       );
       if (this.isDenied) this.pings.clear();
     });
@@ -100,7 +100,7 @@ export class Presence {
     if (link.id === home || (earlier !== undefined && nowMs - earlier.lastMs < overdueMs)) return;
     this.pings.set(link, { firstMs: earlier?.firstMs ?? nowMs, lastMs: nowMs });
     try {
-      bus.publish('client', adminSubject(routes.map.cluster, link.id), Buffer.from(ping), {
+      bus.publish('client', routes.routeSubject(adminSubject(routes.map.cluster, link.id)), Buffer.from(ping), {
         replyTo: link.probeReplyTo,
       });
     } catch (error) {

@@ -73,7 +73,7 @@ export class RoutingTable {
   constructor(
     answer: ClusterMapAnswer,
     private readonly replySubject: (token: string) => string,
-    private readonly routeSubject: (subject: string) => string = (subject) => subject,
+    readonly routeSubject: (subject: string) => string = (subject) => subject,
   ) {
     this.clusterMap = answer.map;
     this.install(answer.map);

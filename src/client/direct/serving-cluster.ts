@@ -42,6 +42,11 @@ export class ServingCluster {
     return this.scope === undefined ? subject : scopedSubject(subject, this.scope);
   }
 
+  /** The id of the chosen cluster if it is not fenced. It has no scoped subjects then, and may not know of strays. */
+  get unfencedId(): string | undefined {
+    return this.known === undefined || isFenced(this.known) ? undefined : clusterIdOf(this.known);
+  }
+
   /** Returns `answer`, or the serving cluster's if it is a stray's. Rejects with NO_LEADER if only a stray responds. */
   async select(answer: ClusterMapAnswer, leftMs: number): Promise<ClusterMapAnswer> {
     const home = this.homeMap?.();
@@ -84,21 +89,26 @@ export class ServingCluster {
     throw new RingraftError('NO_LEADER', message);
   }
 
-  /** Requests the map from any node of the cluster of `map`, and from no other. */
+  /** Requests the map from any node of the cluster of `map`, and from no other. Rejects with TIMEOUT, which proves nothing. */
   private async askNodes(map: ClusterMap, timeoutMs: number): Promise<ClusterMapAnswer | undefined> {
     const id = clusterIdOf(map);
     if (id === undefined || !isFenced(map)) return undefined;
-    return this.ask(scopedSubject(mapSubject(map.cluster), id), emptyBytes, timeoutMs);
+    return this.ask(scopedSubject(mapSubject(map.cluster), id), emptyBytes, timeoutMs, true);
   }
 
-  private async ask(subject: string, payload: Buffer, timeoutMs: number): Promise<ClusterMapAnswer | undefined> {
+  private async ask(
+    subject: string,
+    payload: Buffer,
+    timeoutMs: number,
+    mustRespond = false,
+  ): Promise<ClusterMapAnswer | undefined> {
     if (this.denied.has(subject)) return undefined;
     try {
       const response = await this.inbox.request(subject, payload, timeoutMs);
       const { map, leaders = [] } = parseAnswer<Partial<ClusterMapAnswer>>(response);
       return map !== undefined && Array.isArray(map.shards) ? { map, leaders } : undefined;
     } catch (error) {
-      if (!isRingraftError(error) || error.code === 'CLOSED') throw error;
+      if (!isRingraftError(error) || error.code === 'CLOSED' || (mustRespond && error.code === 'TIMEOUT')) throw error;
       if (error.code === 'DENIED') this.denied.add(subject);
       return undefined;
     }

@@ -105,3 +105,48 @@ test(
     t.regex(node.refusal ?? '', /names the cluster that this data directory belongs to/);
   }),
 );
+
+test(
+  'lost messages do not move a client to another majority',
+  clusterScenario(small, async (t, s) => {
+    const old = await afterLoss(s);
+    await returnRunning(s, old.nodes);
+    await s.run(4000);
+    s.cluster.network.watch = ({ from, to }) => from !== 'c1' || to.startsWith('old-');
+    await t.throwsAsync(s.wait(s.client.raw.map(4000)));
+    crash(old.nodes);
+  }),
+);
+
+test(
+  'an admin command for a cluster of release 0.3 is not executed by its successor',
+  clusterScenario(small, async (t, s) => {
+    asOldRelease(s);
+    const old = await oldCluster(s, 15);
+    const client = s.newClient(3);
+    await s.wait(client.connect());
+    for (const node of s.cluster.nodes) node.replaces = [idOf(old)];
+    await s.begin();
+    await s.wait(client.raw.manage({ op: 'createBucket', name: 'theirs' }));
+    await s.run(500);
+    t.deepEqual([old.map.buckets.length, s.map.buckets.length], [2, 1]);
+    crash(old.nodes);
+  }),
+);
+
+test(
+  'an emptied node does not enter another majority during an election',
+  clusterScenario(small, async (t, s) => {
+    const old = await afterLoss(s);
+    await returnRunning(s, old.nodes);
+    const { manager } = s.cluster;
+    const { network } = s.cluster;
+    network.watch = ({ to, message }) => to.startsWith('old-') || !message.subject.includes('.raft.');
+    manager.crash(true);
+    manager.wipe();
+    manager.start();
+    await s.run(1000);
+    t.is(manager.lastMap, undefined);
+    crash(old.nodes);
+  }),
+);

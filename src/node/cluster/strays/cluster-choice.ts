@@ -11,6 +11,7 @@ import { adminSubject, type ClusterMap, isFenced, joiningParts } from '../../../
 import { noManager } from '../joining.js';
 import { Census, establishedMapIn, idOrNone } from './census.js';
 import { Recent } from './recent.js';
+import { electionAllowanceMs } from './withdrawal.js';
 
 const askEveryMs = 100;
 /** The number of rounds in which further clusters may show up, before a node acts on their absence. */
@@ -69,12 +70,18 @@ export class ClusterChoice {
     this.hadCandidates ||= candidates.length > 0;
     this.roundsWithCandidates = candidates.length === 0 ? 0 : this.roundsWithCandidates + 1;
     if (this.roundsWithCandidates % logEveryRounds === patientRounds) logger.warn({}, this.advice(candidates));
+    if (this.hadCandidates && candidates.length === 0 && this.rounds % logEveryRounds === 0)
+      logger.warn({}, `cluster ${this.cluster} no longer responds: start its nodes, or restart this node to forget it`);
   }
 
-  /** The map of the only cluster with a majority. */
+  /** The map of the only cluster with a majority, once any other running cluster has had the time for an election. */
   get serving(): ClusterMap | undefined {
-    const maps = this.census.majorities.filter((map) => this.counts(idOrNone(map)));
-    return maps.length === 1 ? maps[0] : undefined;
+    const [map, ...others] = this.census.majorities.filter((one) => this.counts(idOrNone(one)));
+    if (map === undefined || others.length > 0) return undefined;
+    const isContested = this.census.reports.some(
+      ({ clusterId, isWithdrawn }) => !isWithdrawn && clusterId !== idOrNone(map) && this.counts(clusterId),
+    );
+    return isContested && this.rounds * askEveryMs < electionAllowanceMs(map) ? undefined : map;
   }
 
   /** The map of the only cluster with a majority, or else of the only cluster. */

@@ -150,3 +150,30 @@ test(
     crash(old.nodes);
   }),
 );
+
+for (const isReplaced of [false, true]) {
+  const outcome = isReplaced
+    ? 'stays out if it was declared replaced, whatever the clocks say'
+    : 'resumes when the other is gone for long';
+  test(
+    `a withdrawn cluster ${outcome}`,
+    clusterScenario(small, async (t, s) => {
+      const old = await oldCluster(s);
+      crash(old.nodes);
+      for (const node of isReplaced ? s.cluster.nodes : []) {
+        node.replaces = [idOf(old)];
+        node.clockFault.wallOffsetMs = -60_000;
+      }
+      await s.begin();
+      start(old.nodes);
+      await s.run(5000);
+      t.deepEqual(serving(old), []);
+      crash(s.cluster.nodes);
+      await s.run(290_000);
+      t.deepEqual(serving(old), []);
+      await s.run(20_000);
+      t.is(serving(old).length, isReplaced ? 0 : 3);
+      crash(old.nodes);
+    }),
+  );
+}

@@ -30,6 +30,8 @@ export type NodeReport = {
   /** Absent if the cluster was bootstrapped without an id. */
   readonly foundedAtMs?: number | undefined;
   readonly host?: string | undefined;
+  /** The ids of the clusters that the operator has declared replaced by this node's. */
+  readonly replaces?: readonly string[] | undefined;
   readonly isWithdrawn: boolean;
 };
 
@@ -111,7 +113,7 @@ export class Census {
 
 function reportIn(payload: Buffer): NodeReport | undefined {
   try {
-    const { node, clusterId, foundedAtMs, host, isWithdrawn } = JSON.parse(payload.toString()) as NodeReport;
+    const { node, clusterId, foundedAtMs, host, replaces, isWithdrawn } = JSON.parse(payload.toString()) as NodeReport;
     if (typeof node !== 'string' || !isNodeId(node)) return undefined;
     if (clusterId !== noClusterId && !isClusterId(clusterId)) return undefined;
     return {
@@ -119,6 +121,7 @@ function reportIn(payload: Buffer): NodeReport | undefined {
       clusterId,
       foundedAtMs: typeof foundedAtMs === 'number' ? foundedAtMs : undefined,
       host: typeof host === 'string' ? host.slice(0, maxHostLength) : undefined,
+      replaces: Array.isArray(replaces) ? replaces : undefined,
       isWithdrawn: isWithdrawn === true,
     };
   } catch {

@@ -4,9 +4,10 @@
  * Invariants:
  * 1. A node withdraws only if the other cluster has a majority and its own has none.
  * 2. It resumes when its own cluster has a majority.
- * 3. Otherwise only the younger cluster resumes by itself. So old machines do not take over while their successor
- *    restarts, and cannot keep it from coming back. A wrong clock can reverse the roles, but costs no data.
- * 4. A node never withdraws for a cluster that the operator has declared replaced.
+ * 3. Otherwise only the younger cluster resumes promptly. So old machines do not take over while their successor
+ *    restarts, and cannot keep it from coming back. A wrong clock can reverse the roles.
+ * 4. A node never withdraws for a cluster that the operator has declared replaced. That cluster counts as the
+ *    older one, and never resumes without a majority.
  */
 import type { Clock, NodeId } from '../../../base/index.js';
 import { type ClusterMap, noClusterId } from '../../../protocol/wire/index.js';
@@ -21,6 +22,8 @@ export type StrayOptions = {
 };
 
 export class Precedence {
+  private readonly successors = new Set<string>();
+
   constructor(
     private readonly census: Census,
     private readonly clock: Clock,
@@ -32,8 +35,8 @@ export class Precedence {
     const map = this.map();
     // A cluster that is being bootstrapped has no time in its map yet.
     const foundedAtMs = map.foundingId === undefined ? undefined : (map.foundedAtMs ?? Math.floor(this.clock.wallMs()));
-    const { nodeId: node, hostname: host } = this.options;
-    return { node, clusterId: idOrNone(map), foundedAtMs, host, isWithdrawn };
+    const { nodeId: node, hostname: host, replaces } = this.options;
+    return { node, clusterId: idOrNone(map), foundedAtMs, host, replaces, isWithdrawn };
   }
 
   get strays(): readonly NodeReport[] {
@@ -66,8 +69,20 @@ export class Precedence {
     return this.isYoungerThan(rival) && (this.couldElect || !this.census.hasMajority(rival.clusterId));
   }
 
-  isYoungerThan({ foundedAtMs = 0 }: NodeReport): boolean {
-    return (this.ownReport().foundedAtMs ?? 0) > foundedAtMs;
+  isYoungerThan(rival: NodeReport): boolean {
+    return !this.isReplacedBy(rival) && (this.ownReport().foundedAtMs ?? 0) > (rival.foundedAtMs ?? 0);
+  }
+
+  /** Whether this cluster could serve, and no node of another is left. That one may have been started by mistake. */
+  hasOutlived(rival: NodeReport): boolean {
+    return !this.isReplacedBy(rival) && this.couldElect && this.rivals.length === 0;
+  }
+
+  /** One node with the flag speaks for its cluster, also after it has stopped. */
+  private isReplacedBy(rival: NodeReport): boolean {
+    for (const { clusterId, replaces } of [rival, ...this.strays])
+      if (replaces?.includes(idOrNone(this.map()))) this.successors.add(clusterId);
+    return this.successors.has(rival.clusterId);
   }
 
   /** Whether a majority of the system shard's nodes runs, withdrawn or not. */

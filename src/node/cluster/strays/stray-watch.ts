@@ -88,7 +88,8 @@ export class StrayWatch {
   private send(tick: number): void {
     const { census, precedence, oldReleases, parts } = this;
     const isDue = tick % Math.max(minTicksPerAnnouncement, parts.map().nodes.length) === 0;
-    if (isDue || precedence.strays.length > 0) census.announce(precedence.ownReport());
+    const isWatched = precedence.strays.length > 0 || precedence.peers.some(({ isWithdrawn }) => isWithdrawn);
+    if (isDue || isWatched) census.announce(precedence.ownReport());
     if (this.hasServingStrays) census.askManagers();
     if ((tick * censusEveryMs) % probeEveryMs !== 0) return;
     oldReleases.probe();

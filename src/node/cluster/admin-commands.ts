@@ -224,7 +224,8 @@ export function cancelMove(map: ClusterMap, id: number, report: ShardReport | un
     );
   }
   const up = new Set(receivers(map).map((node) => node.id as string));
-  const stays = shard.leaving.filter((node) => up.has(node));
+  // The targets that a redirected move has given up are listed before its sources.
+  const stays = shard.leaving.filter((node) => up.has(node)).slice(-report.missing.length);
   const homes: NodeId[] = [];
   for (const home of replicaNodesOf(shard)) {
     const old = report.missing.includes(home) ? stays.shift() : home;

@@ -7,6 +7,9 @@ import type { FollowerStatus, NodeStatus, ShardReport } from '../../protocol/wir
 
 /** A transfer that has started over this often makes progress only by getting further than before. */
 const maxRestarts = 3;
+/** Further means by this factor, because a shard may grow between attempts. */
+const minGainFactor = 1.25;
+const lagSampleEveryMs = 10_000;
 /** Older nodes do not show how the installation of a snapshot advances. It is given the time that it takes at this rate. */
 const minInstalledBytesPerMs = 1024;
 /** More than a leader sends in offers that are refused, between two status requests. */
@@ -23,7 +26,7 @@ export class MoveProgress {
   failure: string | undefined;
   private advancedMs: number;
   private installMs = 0;
-  private matchIndex = 0;
+  private lagSample: { readonly entries: number; readonly atMs: number } | undefined;
   private snapshotBytes = 0;
   private maxSnapshotBytes = 0;
   /** The failed transfers according to the bytes sent, which miss short ones, and to the failures named. */
@@ -51,14 +54,11 @@ export class MoveProgress {
     const before = this.last?.report;
     if (report.phase !== before?.phase || report.missing.length !== before.missing.length) {
       this.voters = undefined;
-      this.matchIndex = 0;
+      this.lagSample = undefined;
       this.advance(nowMs);
     }
     if (leader !== this.last?.leader) this.leaderSentBytes = Number.POSITIVE_INFINITY;
-    // A learner that merely keeps up with new writes is waiting for something else.
-    const isCatchingUp = report.matchIndex < (before?.lastIndex ?? 0) || this.matchIndex === 0;
-    if (report.matchIndex > this.matchIndex && isCatchingUp) this.advance(nowMs);
-    this.matchIndex = Math.max(this.matchIndex, report.matchIndex);
+    if (report.matchIndex > 0) this.takeLag(report.lastIndex - report.matchIndex, nowMs);
     this.last = { report, leader, atMs: nowMs };
   }
 
@@ -74,7 +74,7 @@ export class MoveProgress {
       nowMs,
     );
     this.takeLearners(
-      detail.followers.filter(({ replicaId }) => detail.learners.includes(replicaId)),
+      detail.followers.filter(({ replicaId, matchIndex }) => detail.learners.includes(replicaId) && matchIndex === 0),
       nowMs,
     );
     // A leader sends only a few snapshots at a time. A move that is queued behind running transfers is not stuck.
@@ -83,6 +83,14 @@ export class MoveProgress {
     if (isQueued && this.last.report.phase === 'copying' && sentBytes >= this.leaderSentBytes + minSentBytes)
       this.advancedMs = nowMs;
     this.leaderSentBytes = sentBytes;
+  }
+
+  /** A learner that falls behind, or merely keeps up with new writes, gets no nearer to its promotion. */
+  private takeLag(entries: number, nowMs: number): void {
+    const before = this.lagSample;
+    if (before !== undefined && nowMs - before.atMs < lagSampleEveryMs) return;
+    if (before === undefined || (entries < before.entries && !this.keepsRestarting)) this.advance(nowMs);
+    this.lagSample = { entries, atMs: nowMs };
   }
 
   private takeLearners(learners: readonly FollowerStatus[], nowMs: number): void {
@@ -98,11 +106,13 @@ export class MoveProgress {
 
   private takeSnapshotBytes(bytes: number, nowMs: number): void {
     const before = this.snapshotBytes;
-    if (bytes < before) this.restarts++;
-    if (bytes > (this.keepsRestarting ? this.maxSnapshotBytes : before)) this.advance(nowMs);
+    if (bytes < before) {
+      this.restarts++;
+      this.maxSnapshotBytes = Math.max(this.maxSnapshotBytes, before);
+    }
+    if (bytes > Math.max(before, this.keepsRestarting ? minGainFactor * this.maxSnapshotBytes : 0)) this.advance(nowMs);
     if (bytes === 0 && before > 0 && !this.keepsRestarting) this.installMs = before / minInstalledBytesPerMs;
     this.snapshotBytes = bytes;
-    this.maxSnapshotBytes = Math.max(this.maxSnapshotBytes, bytes);
   }
 
   private advance(nowMs: number): void {

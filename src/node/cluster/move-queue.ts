@@ -67,6 +67,8 @@ export class MoveQueue {
   private plannedFor = '';
   private nextPlanMs = 0;
   private stuckCount = 0;
+  /** The shards that an administrator has placed. They are not balanced until the inputs of the plan change. */
+  private readonly overridden = new Set<ShardId>();
   /** The plan skipped shards that were moving when it was made, or part of it was discarded. */
   private isPartial = false;
   /** A planned move waits for a target that can no longer receive it. */
@@ -91,8 +93,10 @@ export class MoveQueue {
    * that. A shard that still needs a different number of replicas is planned again.
    */
   forget(map: ClusterMap, shardId: ShardId): void {
-    if (allShards(map).some(({ id, replicas }) => id === shardId && replicas.length !== map.replication))
-      this.isPartial = true;
+    const shard = allShards(map).find(({ id }) => id === shardId);
+    const up = new Set(receivers(map).map(({ id }) => id));
+    if (shard?.replicas.length !== map.replication) this.isPartial = true;
+    else if (!isStranded(shard, up)) this.overridden.add(shardId);
     this.planned = this.planned.filter((planned) => planned.shardId !== shardId);
   }
 
@@ -110,7 +114,15 @@ export class MoveQueue {
     const isNew = key !== this.plannedFor || hasNewStuck || (this.isIdle(map) && this.isPartial);
     const nowMs = clock.nowMs();
     if (!isNew && (nowMs < this.nextPlanMs || !this.mayImprove(map))) return;
-    const { planned, ...shortfall } = planMoves(map, { space: targets.preferred, lastResort: targets, fallbacks });
+    if (key !== this.plannedFor) this.overridden.clear();
+    const lost = this.lostNodes(map, map.settings.downAfterMs);
+    const { planned: wanted, ...shortfall } = planMoves(map, {
+      space: targets.preferred,
+      lastResort: targets,
+      lost,
+      fallbacks,
+    });
+    const planned = wanted.filter(({ shardId }) => !this.overridden.has(shardId) || fallbacks.has(shardId));
     if (planned.length > (isNew ? 0 : this.planned.length))
       logger.info({ shards: planned.length }, 'planned to move replicas');
     if (isNew || planned.length > 0) this.revision++;
@@ -121,6 +133,15 @@ export class MoveQueue {
     this.isPartial = movesInFlight(map) > 0;
     this.isObstructed = false;
     if (this.isIdle(map) && shortfall.withheld.length === 0) moves.forgetWithdrawals();
+  }
+
+  /** The nodes that are down, or are leaving and have been unreachable for `minMs`. */
+  private lostNodes({ nodes }: ClusterMap, minMs: number): readonly NodeId[] {
+    const { watch } = this.parts;
+    const isGone = (id: NodeId): boolean => !isReachable(watch, id) && watch.sightOf(id).forMs >= minMs;
+    return nodes
+      .filter(({ id, condition }) => condition === 'down' || (condition !== 'up' && isGone(id)))
+      .map(({ id }) => id);
   }
 
   private mayImprove(map: ClusterMap): boolean {
@@ -138,9 +159,9 @@ export class MoveQueue {
   /** Takes the moves that may start now from the plan. */
   begin(map: ClusterMap): ChangeDraft | undefined {
     if (this.planned.length === 0) return undefined;
-    const { moves, targets, watch } = this.parts;
-    const lost = map.nodes.filter(({ id, condition }) => condition !== 'up' && !isReachable(watch, id));
-    const isRepair = ({ leaving }: MapShard): boolean => lost.some(({ id }) => leaving.includes(id));
+    const { moves, targets } = this.parts;
+    const lost = this.lostNodes(map, 0);
+    const isRepair = ({ leaving }: MapShard): boolean => lost.some((id) => leaving.includes(id));
     const [all, repairs] = [new Slots(map.settings.maxMoves), new Slots(map.settings.maxMoves)];
     const inFlight = new Map(allShards(map).flatMap((shard) => (isMoving(shard) ? [[shard.id, shard]] : [])));
     const occupy = (shard: MapShard, isStuck: boolean): void => {

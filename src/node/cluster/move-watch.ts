@@ -155,6 +155,7 @@ export class MoveWatch {
 function describeStall({ last, keepsRestarting, failure }: MoveProgress, targets: string): string {
   if (last?.report.phase === 'waiting') return `the new replica on ${targets} has not started`;
   if (failure !== undefined) return `the snapshot for ${targets} failed: ${failure}`;
+  if ((last?.report.matchIndex ?? 0) > 0) return `the new replica on ${targets} does not catch up with the log`;
   return keepsRestarting
     ? `the snapshot for ${targets} keeps failing`
     : `the new replica on ${targets} makes no progress`;

@@ -41,6 +41,8 @@ export type PlanningLimits = {
   readonly space: FreeSpace;
   /** More space, for the shards that need a replica and find none in `space`. */
   readonly lastResort: FreeSpace;
+  /** The nodes whose replicas are lost. A replica in the wrong failure domain is better than none. */
+  readonly lost: readonly NodeId[];
   /** The shards whose stuck moves should be withdrawn, each with the nodes that it would then be on. */
   readonly fallbacks: ReadonlyMap<ShardId, readonly NodeId[]>;
 };
@@ -63,28 +65,38 @@ const placed = (shard: MapShard): PlacedShard => ({
 });
 
 /** Plans as if the stuck moves had never begun. One that has no alternative stays, and goes on when it can. */
-export function planMoves(map: ClusterMap, { space, lastResort, fallbacks }: PlanningLimits): MovePlan {
+export function planMoves(map: ClusterMap, { space, lastResort, lost, fallbacks }: PlanningLimits): MovePlan {
   const undone = (shard: MapShard): MapShard => {
     const fallback = fallbacks.get(shard.id);
     return fallback === undefined ? shard : inPlace(redirected(shard, fallback));
   };
-  const plan = planWithin({ ...map, system: undone(map.system), shards: map.shards.map(undone) }, space);
+  const assumed = { ...map, system: undone(map.system), shards: map.shards.map(undone) };
+  const plan = planWithin(assumed, space);
+  let { planned } = plan;
+  const unplaced = new Set(plan.unplaced);
+  const retry = (wider: FreeSpace, isEligible: (shard: MapShard) => boolean): void => {
+    const ids = new Set(
+      allShards(assumed).flatMap((shard) => (unplaced.has(shard.id) && isEligible(shard) ? [shard.id] : [])),
+    );
+    if (ids.size === 0) return;
+    planned = [...planWithin(assumed, wider).planned.filter(({ shardId }) => ids.has(shardId)), ...planned];
+    for (const { shardId } of planned) unplaced.delete(shardId);
+  };
+  // A withdrawn move has no last resort, or it would go back and forth between failing targets.
+  retry(lastResort, ({ id }) => !fallbacks.has(id));
+  retry({ ...space, ignoresDomains: true }, (shard) => replicaNodesOf(shard).some((node) => lost.includes(node)));
   const up = new Set(receivers(map).map(({ id }) => id));
   const withdrawn = allShards(map).flatMap(({ id, epoch }) => {
     const fallback = fallbacks.get(id);
     if (fallback === undefined) return [];
-    const homes = plan.planned.find(({ shardId }) => shardId === id)?.homes ?? fallback;
+    const homes = planned.find(({ shardId }) => shardId === id)?.homes ?? fallback;
     const isComplete = homes.length === map.replication && homes.every((node) => up.has(node));
     return isComplete ? [{ shardId: id, homes, withdrawnEpoch: epoch }] : [];
   });
-  const unplaced = new Set(plan.unplaced.filter((id) => !fallbacks.has(id)));
-  const rescued =
-    unplaced.size === 0 ? [] : planWithin(map, lastResort).planned.filter(({ shardId }) => unplaced.has(shardId));
-  for (const { shardId } of rescued) unplaced.delete(shardId);
   return {
-    planned: [...withdrawn, ...rescued, ...plan.planned.filter(({ shardId }) => !fallbacks.has(shardId))],
+    planned: [...withdrawn, ...planned.filter(({ shardId }) => !fallbacks.has(shardId))],
     withheld: plan.withheld,
-    unplaced: plan.unplaced.filter((id) => unplaced.has(id) || fallbacks.has(id)),
+    unplaced: [...unplaced],
   };
 }
 

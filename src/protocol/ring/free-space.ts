@@ -4,7 +4,7 @@
  * 1. No replica leaves a node for lack of space.
  * 2. A move that only balances is left out if its target has no space. The moves that remain are part of a shortest way
  *    to a balanced placement, so repeated planning comes to an end, and the node gets its share once it has space.
- * 3. A replica that must be placed goes to another node with space, within the bounds of the failure domains if possible.
+ * 3. A replica that must be placed goes to another node with space, within the bounds of the failure domains.
  */
 import type { NodeId, ShardId } from '../../base/index.js';
 import { hostOf, type PlacementNode } from './domains.js';
@@ -14,6 +14,8 @@ export type FreeSpace = {
   /** The bytes that the node can receive. With 0, it does not even receive an empty replica. */
   spareBytes(node: NodeId): number;
   shardBytes(shardId: ShardId): number;
+  /** Whether a replica that finds no space within the bounds of its failure domains is placed outside them. */
+  readonly ignoresDomains?: boolean;
 };
 
 export const unlimitedSpace: FreeSpace = { spareBytes: () => Number.POSITIVE_INFINITY, shardBytes: () => 0 };
@@ -57,8 +59,10 @@ export class SpaceBudget {
     if (!planned.every(hasSpace)) {
       for (const node of planned) if (!hasSpace(node)) this.withheld.push({ shardId, node, neededBytes });
       const completed = this.complete(planned.filter(hasSpace), staying, hasSpace);
-      if (completed === undefined) this.unplaced.push(shardId);
-      homes = completed ?? current;
+      const isBound = staying.length < this.replication && this.space.ignoresDomains !== true;
+      const isPlaced = completed !== undefined && !(isBound && this.countSpread(completed) < this.countSpread(planned));
+      if (!isPlaced) this.unplaced.push(shardId);
+      homes = isPlaced ? completed : current;
       for (const node of planned) addTo(this.replicaCounts, node, -1);
       for (const node of homes) addTo(this.replicaCounts, node, 1);
     }

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import type { NodeId, ShardId } from '../../../../src/base/index.js';
-import { drain, move } from '../../../../src/node/cluster/admin-commands.js';
+import { cancelMove, drain, move } from '../../../../src/node/cluster/admin-commands.js';
 import { holdsNothing, replicaNodesOf } from '../../../../src/node/cluster/planning.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { allShards, type MapShard, type NodeStatus } from '../../../../src/protocol/wire/index.js';
@@ -27,7 +27,7 @@ async function start(empty: readonly NodeId[], rebalance = true) {
   f.manager.loads.take(n1, { periodMs: 1, operations: 0, processorMs: 0, shards: [], sizes });
   const voters = new Map(allShards(f.map).map((shard) => [shard.id, replicaNodesOf(shard)]));
   const sent = new Map<ShardId, number>();
-  const learner = { replicaId: 9 };
+  const learner = { replicaId: 9, matchIndex: 0 };
   f.onStatusRequest = (nodeId, shardId) => {
     const homes = voters.get(shardId) ?? [];
     const shards = [
@@ -184,4 +184,56 @@ test('a long installation is progress, and a refused snapshot is stuck with the 
   Object.assign(learner, { snapshotFailure: 'EIO' });
   await run(50, () => 0);
   t.is(f.view().moves[0]?.stuck, 'the snapshot for n4 failed: EIO');
+});
+
+test('two replicas share a zone for lack of space only if the third is lost', async (t) => {
+  const { f, run, held } = await start([n4, n5], false);
+  const nodes = [n1, n2, n3, n4, n5].map((id, at) => aMapNode(id, { zone: 'abcca'.charAt(at) }));
+  f.watch.see(n4, 'alive', 0, { diskRoom: 'full' });
+  await f.manager.keeper.change(() => ({ kind: 'nodeChanged', summary: '', nodes }));
+  await f.manager.keeper.change((map) => drain(map, n3));
+  await run(10);
+  t.true(holdsNothing(f.map, n5));
+  t.regex(f.view().problems.join(), /^no node can take a new replica of 9 shards: the disk of n4 is full/);
+  f.watch.see(n3, 'dead', 60_000);
+  await run(15);
+  t.deepEqual([holdsNothing(f.map, n3), held(n5)], [true, 8]);
+});
+
+test('a new replica makes progress while it gains on the log, not while it falls behind', async (t) => {
+  const { f } = await start([n4]);
+  await f.clock.advance(1000);
+  const [{ id, epoch }] = f.moving as [MapShard];
+  let [matchIndex, lastIndex] = [1, 10_000];
+  const stuckAt = async (entriesPerStep: number): Promise<string | undefined> => {
+    for (let step = 0; step < 10; step++) {
+      matchIndex += entriesPerStep;
+      lastIndex += 100;
+      f.manager.takeReports([aReport(id, { epoch, phase: 'copying', missing: [n4], matchIndex, lastIndex })], n1);
+      await f.clock.advance(5000);
+    }
+    return f.view().moves.find(({ shardId }) => shardId === id)?.stuck;
+  };
+  t.is(await stuckAt(50), 'the new replica on n4 does not catch up with the log');
+  t.is(await stuckAt(110), undefined);
+});
+
+test('a cancelled move returns to its source, not to an earlier target, and stays there while others are stuck', async (t) => {
+  const { f, run } = await start([n4, n5]);
+  const homes = replicaNodesOf(f.shard(1));
+  await run(2, () => 0);
+  const [{ id }] = f.moving as [MapShard];
+  const cancel = async (shardId: ShardId): Promise<void> => {
+    await f.manager.keeper.change((map) => cancelMove(map, shardId, f.manager.reports.get(shardId)));
+    f.manager.queue.forget(f.map, shardId);
+  };
+  await cancel(id);
+  await run(2, () => 'silent');
+  await f.manager.keeper.change((map) => move(map, { op: 'move', shard: id, from: n1, to: n4 }));
+  await f.manager.keeper.change((map) => move(map, { op: 'move', shard: id, from: n4, to: n5 }, true));
+  await run(1, () => 0);
+  await cancel(id);
+  t.deepEqual(replicaNodesOf(f.shard(id)).toSorted(), homes.toSorted());
+  await run(40, () => 'silent');
+  t.deepEqual(replicaNodesOf(f.shard(id)).toSorted(), homes.toSorted());
 });

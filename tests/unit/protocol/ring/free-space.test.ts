@@ -24,7 +24,11 @@ test('plans fill no disk, leave only shards unrepaired that fit nowhere, lose no
     const nodes = all.slice(1);
     const sizes = new Map(arcs.map(({ shardId }) => [shardId, below(10)]));
     const spare = new Map(nodes.map(({ id }) => [id, [0, below(40), 1000][below(3)] as number]));
-    const space = { spareBytes: (id: NodeId) => spare.get(id) ?? 0, shardBytes: (id: ShardId) => sizes.get(id) ?? 0 };
+    const space = {
+      ignoresDomains: true,
+      spareBytes: (id: NodeId) => spare.get(id) ?? 0,
+      shardBytes: (id: ShardId) => sizes.get(id) ?? 0,
+    };
     const isDamaged = (shard: PlacedShard): boolean => shard.replicas.includes(nodeId('n0'));
     const zonesOf = (shard?: PlacedShard): number =>
       new Set(all.filter(({ id }) => shard?.replicas.includes(id)).map(({ zone }) => zone)).size;

@@ -44,10 +44,10 @@ test(
     const leader = s.leader();
     const freeBytes = 1.9 * (leader.diskSpace?.reserveBytes ?? 0);
     Object.defineProperty(leader.machine, 'space', { value: { ...leader.machine.space, freeBytes } });
-    await untilReleased(s, leader, 1);
+    await s.until(() => counter(leader, 'catchUpLogBytes') === 0, 1000, 'the segments are removed');
     t.is(counter(leader, 'catchUpsAbandoned'), 1);
     await untilCaughtUp(s, node);
-    t.is(installed(s), 2);
+    t.deepEqual([failed(s), installed(s)], [1, 1]);
   }),
 );
 

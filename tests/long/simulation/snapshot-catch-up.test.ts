@@ -90,8 +90,8 @@ test(
 );
 
 test(
-  'a follower with a slow engine takes the log no faster than it stores it',
-  scenario({ ...options, limits: { ...limits, maxPendingWriteBytes: 50_000 } }, async (t, s) => {
+  'a follower with a slow engine takes the log no faster than it stores it, and stays below the limit that refuses writes',
+  scenario({ ...options, limits: { ...limits, maxPendingWriteBytes: 300_000 } }, async (t, s) => {
     const node = await returnBehind(s);
     const resume = holdInstallation(node);
     await s.run(1000);
@@ -105,7 +105,7 @@ test(
     };
     await s.until(isDone, 60_000, 'it catches up');
     t.is(installed(s), 1);
-    t.true(pendingBytes < 200_000, `${pendingBytes} bytes`);
+    t.true(pendingBytes < 300_000, `${pendingBytes} bytes`);
   }),
 );
 
@@ -137,6 +137,36 @@ test(
     await untilReleased(s, s.leader(), 100);
     t.is(s.logged('the replica has made no progress for 300 s'), 1);
     node.crash(true);
+  }),
+);
+
+test(
+  'a follower that advances more slowly than the writers releases the log',
+  scenario(forMinutes, async (t, s) => {
+    const node = await returnBehind(s);
+    let passedMs = 0;
+    s.traffic.lose(({ lane, message }) => {
+      if (lane !== 'raft' || !message.subject.includes(node.id) || message.payload.length < 10_000) return false;
+      if (s.world.nowMs - passedMs < 20_000) return true;
+      passedMs = s.world.nowMs;
+      return false;
+    });
+    for (let count = 0; count < 110; count++) {
+      await s.fill(1, 30_000, `${count}`);
+      await s.run(3000);
+    }
+    t.is(s.logged('the replica stores entries more slowly than clients write them'), 1);
+  }),
+);
+
+test(
+  'a receiver that hangs leaves a sending slot for other nodes',
+  scenario({ ...options, shards: 8 }, async (t, s) => {
+    slowStaging(s.follower(), { create: 3000 });
+    const node = await returnBehind(s);
+    await s.run(2000);
+    t.is(Math.max(...s.nodes.map(({ host }) => host?.status.sendingSnapshots?.length ?? 0)), 3);
+    await s.until(() => s.shardIds.every((id) => s.group(node, id).raft.appliedIndex > 10), 120_000, 'it catches up');
   }),
 );
 

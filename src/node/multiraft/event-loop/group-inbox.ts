@@ -47,6 +47,8 @@ export type GroupInboxParts = {
   readonly memory?: MemoryAdmission | undefined;
 };
 
+/** Catching up stays below the limit on pending writes, at which the shards that this node leads refuse writes. */
+const pendingShare = 1 / 2;
 /** The share of the limit on pending writes that one lagging replica may hold as unapplied entries. */
 const unappliedShare = 1 / 4;
 
@@ -105,7 +107,7 @@ export class GroupInbox implements PeersEvents {
     if (group.damage !== undefined || diskSpace?.isFull === true) return false;
     const { maxPendingWriteBytes } = options.limits;
     return (
-      store.pendingWriteBytes > maxPendingWriteBytes ||
+      store.pendingWriteBytes > pendingShare * maxPendingWriteBytes ||
       group.raft.unappliedBytes > unappliedShare * maxPendingWriteBytes
     );
   }

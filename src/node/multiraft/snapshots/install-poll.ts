@@ -7,18 +7,23 @@ import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transpo
 import { answerOf, stepHeaders } from './snapshot-transfer.js';
 
 const intervalMs = 2000;
+/** A node of release 0.3 or older cannot report its work. It counts as advancing for the time that this rate needs. */
+const assumedBytesPerMs = 64;
 
 export class InstallPoll {
   private readonly inbox: string;
   private readonly subscription: BusSubscription;
   private timer: Timer;
+  private readonly assumedUntilMs: number;
   private work: number | undefined;
 
   constructor(
     private readonly parts: { readonly bus: Bus; readonly clock: Clock },
     private readonly subject: string,
+    snapshotBytes: number,
     private readonly onProgress: () => void,
   ) {
+    this.assumedUntilMs = parts.clock.nowMs() + snapshotBytes / assumedBytesPerMs;
     this.inbox = parts.bus.newInbox();
     this.subscription = parts.bus.subscribe('snapshot', this.inbox, (message) => this.receive(message));
     this.timer = parts.clock.after(intervalMs, () => this.poll());
@@ -39,8 +44,7 @@ export class InstallPoll {
     const answer = answerOf(message);
     if (answer === undefined) return;
     const work = 'error' in answer ? undefined : answer.work;
-    // A node of release 0.3 or older cannot report its work, so it is assumed to advance while it responds.
-    if (work === undefined || work !== this.work) this.onProgress();
+    if (work === undefined ? this.parts.clock.nowMs() < this.assumedUntilMs : work !== this.work) this.onProgress();
     this.work = work;
   }
 }

@@ -5,7 +5,7 @@
  *
  * Invariants:
  * 1. Every backlog of the core has a `Retention` here, and the two end together.
- * 2. The log is kept only for a follower whose node is alive and makes progress.
+ * 2. The log is kept only for a follower whose node is alive, and that makes progress and gains on the writers.
  * 3. Segments are kept only while the disk's reserve is safe. Without them, the follower depends on the log in memory.
  */
 import { type Clock, type Logger, messageOf, type NodeId, type ReplicaId } from '../../../base/index.js';
@@ -21,6 +21,8 @@ import { maxStallMs } from './snapshot-transfer.js';
 const maxSilenceMs = 30_000;
 /** How long a follower must keep up. It easily falls behind again while its engine compacts the snapshot. */
 export const probationMs = 10_000;
+/** A follower that does not gain on the writers may hold this many times the size of its snapshot on disk. */
+const maxLogPerSnapshot = 4;
 const reviewIntervalMs = 100;
 const maxBacklogBytes = 8 * 1024 * 1024;
 /** One read is parsed in one piece, during which clients wait. */
@@ -50,7 +52,12 @@ export type Retention = {
   isSent: boolean;
   /** Open from the delivery of the snapshot until the follower acknowledges it. */
   installPoll: { close(): void } | undefined;
+  snapshotBytes: number;
+  /** Why the log was released early. */
+  failure?: string;
   matchIndex: number;
+  /** The entries that the follower lacked at the start of the current period of `maxStallMs`, once it has installed the snapshot. */
+  lag?: { readonly entries: number; readonly atMs: number };
   /** When the follower last needed more of the log than is kept for any lagging member. */
   behindMs: number;
 };
@@ -81,7 +88,7 @@ export class LogRetention {
     const nowMs = this.parts.clock.nowMs();
     const retention = {
       ...{ group, replicaId, nodeId, backlog, beganMs: nowMs, behindMs: nowMs },
-      ...{ isReading: false, isSent: false, installPoll: undefined },
+      ...{ isReading: false, isSent: false, snapshotBytes: 0, installPoll: undefined },
       reader: this.parts.wal.openReader(shardId, raft.currentTerm),
       matchIndex: raft.progressOf(replicaId)?.matchIndex ?? 0,
     };
@@ -90,9 +97,10 @@ export class LogRetention {
   }
 
   /** Called when the follower has, or may have, the whole snapshot. */
-  onSent(retention: Retention, startPoll: () => Retention['installPoll']): void {
+  onSent(retention: Retention, snapshotBytes: number, startPoll: () => Retention['installPoll']): void {
     if (!this.isCurrent(retention)) return;
     retention.isSent = true;
+    retention.snapshotBytes = snapshotBytes;
     retention.installPoll = startPoll();
     retention.group.catchingUp.add(retention.backlog);
   }
@@ -136,7 +144,19 @@ export class LogRetention {
       this.abandon(retention, `${nodeId} has been silent for ${maxSilenceMs / 1000} s`);
     } else if (nowMs - progressedMs >= maxStallMs) {
       this.abandon(retention, `the replica has made no progress for ${maxStallMs / 1000} s`);
+    } else if (this.isOutpaced(retention, nowMs)) {
+      this.abandon(retention, 'the replica stores entries more slowly than clients write them');
     }
+  }
+
+  /** Such a follower advances but never arrives, and its log would grow until the disk is nearly full. */
+  private isOutpaced(retention: Retention, nowMs: number): boolean {
+    const { group, backlog, matchIndex, lag, snapshotBytes } = retention;
+    if (matchIndex < backlog.baseIndex || (lag !== undefined && nowMs - lag.atMs < maxStallMs)) return false;
+    const entries = group.raft.lastIndex - matchIndex;
+    retention.lag = { entries, atMs: nowMs };
+    if (lag === undefined || entries < lag.entries || !needsDisk(retention)) return false;
+    return this.parts.wal.retainedBytes > maxLogPerSnapshot * snapshotBytes;
   }
 
   /** Notes the follower's progress and how far it is behind. */
@@ -190,6 +210,7 @@ export class LogRetention {
   private abandon(retention: Retention, reason: string): void {
     const { group, replicaId, nodeId } = retention;
     this.totals.catchUpsAbandoned++;
+    retention.failure = reason;
     group.noteSnapshotFailure(replicaId, reason);
     this.parts.logger.warn(
       { shardId: group.shardId, to: nodeId, reason },

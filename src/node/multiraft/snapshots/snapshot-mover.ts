@@ -46,6 +46,8 @@ import { SnapshotReceiver } from './snapshot-receiver.js';
 import { SnapshotTransfer, stepHeaders } from './snapshot-transfer.js';
 
 const maxSending = 4;
+/** One slow receiver must not take every slot. */
+const maxSendingToNode = 3;
 
 export type SnapshotMoverParts = {
   readonly bus: Bus;
@@ -73,7 +75,7 @@ export class SnapshotMover {
   private readonly bandwidth: TokenBucket;
   private readonly demand: Demand = () => this.parts.store.demand() + (this.parts.objects?.demand() ?? 0);
   private readonly progress = new Set<() => SentSnapshot>();
-  private sending = 0;
+  private readonly sending = new Set<Retention>();
   /** When any transfer last made progress. */
   private progressedMs: number | undefined;
   private stopped = false;
@@ -184,7 +186,8 @@ export class SnapshotMover {
     };
     if (group.sendingSnapshots.has(request.to)) return;
     group.sendingSnapshots.add(request.to);
-    const isQueued = this.sending >= maxSending;
+    const toNode = [...this.sending].filter(({ nodeId }) => nodeId === node).length;
+    const isQueued = this.sending.size >= maxSending || toNode >= maxSendingToNode;
     // A transfer that waits for a slot advances as the running ones do.
     if (isQueued && this.progressedMs !== undefined)
       group.snapshotProgress.set(request.to, { progressedMs: this.progressedMs });
@@ -196,22 +199,23 @@ export class SnapshotMover {
       this.parts.clock.after(1000, () => report(false));
       return;
     }
-    this.sending++;
+    this.sending.add(retained);
     const fields = { shardId: group.shardId, to: node };
     const startedMs = this.parts.clock.nowMs();
     this.transfer(retained, request).then(
       (bytes) => {
-        this.sending--;
+        this.sending.delete(retained);
         this.sent++;
         const tookMs = Math.round(this.parts.clock.nowMs() - startedMs);
         this.parts.logger.info({ ...fields, bytes, tookMs }, 'sent a snapshot');
         report(true);
       },
       (error: unknown) => {
-        this.sending--;
+        this.sending.delete(retained);
         if (!isRingraftError(error)) this.parts.groups.fail(error);
-        this.parts.logger.warn({ ...fields, error: messageOf(error) }, 'a snapshot transfer failed');
-        if (group.leaderTerm === request.term) group.noteSnapshotFailure(request.to, messageOf(error));
+        const reason = retained.failure ?? messageOf(error);
+        this.parts.logger.warn({ ...fields, error: reason }, 'a snapshot transfer failed');
+        if (group.leaderTerm === request.term) group.noteSnapshotFailure(request.to, reason);
         // If only the last response was lost, the follower is installing the snapshot and needs the log behind it.
         this.parts.clock.after(500, () => report(retained.isSent));
       },
@@ -224,8 +228,12 @@ export class SnapshotMover {
     const { raft } = group;
     const id = random.nextU32().toString(16) + random.nextU32().toString(16);
     const subject = snapshotSubject(options.cluster, node, id);
+    // A snapshot is useless without the log behind it.
     const isWanted = (): boolean =>
-      !this.stopped && raft.currentTerm === request.term && raft.progressOf(request.to) !== undefined;
+      !this.stopped &&
+      retained.failure === undefined &&
+      raft.currentTerm === request.term &&
+      raft.progressOf(request.to) !== undefined;
     const onProgress = (): void => {
       this.progressedMs = clock.nowMs();
       group.snapshotProgress.set(request.to, { progressedMs: this.progressedMs });
@@ -256,7 +264,12 @@ export class SnapshotMover {
     } finally {
       this.progress.delete(progress);
       transfer.close();
-      if (transfer.isEndSent) retention.onSent(retained, () => new InstallPoll(this.parts, subject, onProgress));
+      if (transfer.isEndSent)
+        retention.onSent(
+          retained,
+          transfer.bytes,
+          () => new InstallPoll(this.parts, subject, transfer.bytes, onProgress),
+        );
       await source.close();
     }
   }

@@ -15,8 +15,8 @@ async function beginSlow(): Promise<LeaderlessBench> {
   const { answer } = LeaderlessPeers.prototype;
   const undo = undoable([LeaderlessPeers], () => {
     LeaderlessPeers.prototype.answer = function (this: LeaderlessPeers, kind, handle) {
-      const late: typeof handle = (from, request, respond) =>
-        handle(from, request, (write) => void bench.world.at(delayMs, () => respond(write)));
+      const late: typeof handle = (from, request, respond, origin) =>
+        handle(from, request, (write) => void bench.world.at(delayMs, () => respond(write)), origin);
       answer.call(this, kind, kind === PeerRequest.Missing || kind === PeerRequest.Stretch ? late : handle);
     };
   });

@@ -69,7 +69,8 @@ for (const current of [15, 16]) {
     const subjects = [mapSubject('test'), managerSubject('test')];
     for (const subject of subjects) serve(subject, foreign);
     const begun = decideBeginning({ ...parts, nodeId: n1, reached: 'none', hasData: true, founding: mapOf(0) });
-    const joined = joinCluster({ ...parts, cluster: 'test', node: { id: n1, level: 16, zone: 'z', weight: 1 } });
+    const name = { acquire: async () => {}, release: () => {} };
+    const joined = joinCluster({ ...parts, name, cluster: 'test', node: { id: n1, level: 16, zone: 'z', weight: 1 } });
     await ports.clock.advance(2000);
     for (const subject of subjects) serve(current === 16 ? scopedSubject(subject, ownId) : subject, own);
     t.deepEqual(await ports.clock.until(Promise.all([begun, joined])), [{ map: own, mayFound: false }, own]);

@@ -3,8 +3,16 @@
  * The entry point of kvd. SIGHUP must not end the process while its modules are loading, and static imports would be
  * loaded before any code runs. There is nothing to reload yet.
  */
+import { closeSync } from 'node:fs';
+import { isatty } from 'node:tty';
+
 process.on('SIGHUP', () => {});
+
+// At exit Node.js restores the terminal's settings, and aborts if the terminal is gone. It skips closed descriptors.
+const terminals = [0, 1, 2].filter(isatty);
+process.on('exit', () => {
+  for (const descriptor of terminals) if (!isatty(descriptor)) closeSync(descriptor);
+});
+
 const { runKvd } = await import('./kvd.js');
 runKvd();
-
-export {};

@@ -1,8 +1,9 @@
 /** Goal: SIGHUP reloads a node's login, and ends neither kvd nor a kvctl service. Method: real processes. */
+import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
-import { kvctlPath, TestCluster } from '../support/cluster.js';
+import { kvctlPath, kvdPath, TestCluster } from '../support/cluster.js';
 import { TestProcess } from '../support/test-process.js';
 import { until } from '../support/until.js';
 
@@ -49,4 +50,20 @@ t.test('an archive without a terminal survives SIGHUP', async (t) => {
   await until('the first backup', () => !archive.isRunning || archive.log.join('').includes('a new backup'));
   archive.child.kill('SIGHUP');
   t.equal(await archive.signal('SIGINT'), 130);
+});
+
+const hasScript = /util-linux/.test(spawnSync('script', ['--version'], { encoding: 'utf8' }).stdout ?? '');
+const withTerminal = { skip: !hasScript && 'needs the script program of util-linux' };
+
+t.test('kvd outlives its terminal, and then stops cleanly', withTerminal, async (t) => {
+  await cluster.signal('n1', 'SIGTERM');
+  const codeFile = join(cluster.directory, 'exit-code');
+  const words = [process.execPath, kvdPath, '--config', cluster.configPath, '--node', 'n1', '--log-level', 'info'];
+  const line = `trap '' HUP; '${words.join("' '")}' & echo pid=$!; wait $!; echo $? > '${codeFile}'`;
+  const terminal = new TestProcess('script', ['-qec', line, '/dev/null'], { ...process.env, SHELL: '/bin/sh' });
+  await until('kvd waits for NATS', () => terminal.log.join('').includes('waiting for NATS'));
+  await terminal.stop();
+  const pid = Number(/pid=(\d+)/.exec(terminal.log.join(''))?.[1]);
+  for (const signal of ['SIGHUP', 'SIGTERM']) process.kill(pid, signal);
+  t.equal(await until('kvd has exited', () => readFileSync(codeFile, 'utf8')), '0\n');
 });

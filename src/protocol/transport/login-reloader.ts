@@ -6,7 +6,7 @@
  * 2. A login is tested on connections of its own. If it is refused and no server accepts it, the earlier settings stay.
  * 3. Reloads do not overlap, and the last one begins after the last request for one.
  */
-import { type Logger, messageOf } from '../../base/index.js';
+import { isRingraftError, type Logger, messageOf } from '../../base/index.js';
 import { dialNats, isConnection } from './nats-dial.js';
 import type { NatsOptions } from './nats-options.js';
 import { type LoginFields, loginFieldsOf, type ReloadableLogin, withReloadableLogin } from './reloadable-login.js';
@@ -43,7 +43,8 @@ async function testLogin(options: NatsOptions, isLeaf: boolean): Promise<readonl
         return { type: 'accepted' };
       }
       const problem = attempt.what.replace('PLACES', () => server.shown);
-      return { type: attempt.isRejection === undefined ? 'unreachable' : 'refused', problem };
+      // A silent server says nothing about the login. A `RingraftError` comes from a file that cannot be read.
+      return { type: attempt.isRejection || isRingraftError(attempt.cause) ? 'refused' : 'unreachable', problem };
     });
     return await Promise.all(tests);
   } catch (error) {

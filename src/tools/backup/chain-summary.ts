@@ -2,7 +2,7 @@
 import { initHash } from '../../protocol/ring/index.js';
 import type { Chain } from './chain.js';
 import { LatestLines } from './latest-lines.js';
-import { bytesIn, type FileContent, type Manifest } from './manifest.js';
+import { bytesIn, type FileContent, keysIn, type Manifest } from './manifest.js';
 import { passLayer, readLines } from './reading.js';
 import { keyIn, type Line } from './records.js';
 
@@ -15,6 +15,8 @@ export type ChainSummary = {
   readonly keys: number;
   /** If false, `keys` is an upper bound, because a key may be in several layers. */
   readonly isExact: boolean;
+  /** The number of records in the chain's full backup, in which no key repeats. */
+  readonly fullBackupKeys: number;
   /** The names of the buckets that have records. */
   readonly bucketsInUse: readonly string[];
 };
@@ -29,12 +31,14 @@ export async function summarizeChain(chain: Chain): Promise<ChainSummary> {
   const inUse = new Set<number>();
   const latest = new LatestLines(chain.length - 1);
   let keys = 0;
+  let fullBackupKeys = 0;
   let bytes = 0;
   let hasLeaderless = false;
   for await (const layer of chain.layers()) {
     const counted: FileContent[] = layer === chain.newest ? ['keys', 'leases'] : ['keys'];
     if (!hasLeaderless) counted.push('merging');
     hasLeaderless ||= layer.manifest.isLedAlone !== true;
+    fullBackupKeys = keysIn(layer.manifest);
     bytes += bytesIn(layer.manifest);
     for (const file of layer.manifest.files.filter(({ holds }) => counted.includes(holds))) {
       for (const id of file.buckets) inUse.add(id);
@@ -49,5 +53,5 @@ export async function summarizeChain(chain: Chain): Promise<ChainSummary> {
     if (bytes <= maxReadBytes) await passLayer(layer, latest, buckets, () => {});
   }
   const bucketsInUse = manifest.buckets.filter(({ id }) => inUse.has(id)).map(({ name }) => name);
-  return { manifest, keys, isExact: bytes <= maxReadBytes, bucketsInUse };
+  return { manifest, keys, fullBackupKeys, isExact: bytes <= maxReadBytes, bucketsInUse };
 }

@@ -65,7 +65,7 @@ function isSuccessor({ cluster, summary: newer }: Candidate, { takenAtMs, summar
   return (
     (cluster.backups[0] as Manifest).takenAtMs > takenAtMs &&
     newer.manifest.revision >= older.manifest.revision + spareRevisions &&
-    newer.keys >= older.keys &&
+    (newer.isExact ? newer.keys : newer.fullBackupKeys) >= older.keys &&
     older.bucketsInUse.filter(isOfUsers).every((name) => newer.bucketsInUse.includes(name))
   );
 }

@@ -13,7 +13,7 @@ import { append, type Clock, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
 import { Catalog, isUnderAnotherKey, type KnownBackup } from './catalog.js';
 import { type BackupCluster, clustersIn, groupByCluster, selectCluster } from './clusters.js';
-import { isId, readManifest } from './manifest.js';
+import { isId, keysIn, readManifest } from './manifest.js';
 import { timeOfId } from './moments.js';
 import { type Point, pointsIn } from './points.js';
 import { type Removed, removeOld } from './removal.js';
@@ -79,6 +79,17 @@ const boundariesOf = (clusters: readonly BackupCluster[]): readonly string[] =>
     const [first] = backups;
     return previous === undefined || (previous.id && id) || first?.foundedAtMs ? [] : (first?.id ?? []);
   });
+
+/**
+ * Full backups without an id, which an older kvctl has added to a cluster with one, may belong to another cluster. The
+ * backups before them are then also retained as if they were a cluster's last.
+ */
+function withIdentifiedPart(cluster: BackupCluster): readonly BackupCluster[] {
+  const { backups } = cluster;
+  const last = backups.findLastIndex(({ clusterId }) => clusterId !== undefined);
+  const end = backups.findIndex(({ bases }, at) => at > last && bases === undefined);
+  return last < 0 || end < 0 ? [cluster] : [{ ...cluster, backups: backups.slice(0, end) }, cluster];
+}
 
 /** Returns the backups that have points later than the cluster's newest intact backup. */
 function withLatestPoints(backups: readonly KnownBackup[], points: readonly Point[]): readonly string[] {
@@ -207,7 +218,8 @@ export async function pruneBackups(
   const catalog = await Catalog.open(store);
   const listed = await catalog.all();
   refuseUnknown(listed);
-  const clusters = await clustersIn(store, catalog);
+  const found = await clustersIn(store, catalog);
+  const clusters = found.flatMap(withIdentifiedPart);
   const points = pointsIn(catalog.names);
   const sinceMs = clock.wallMs() - Math.max(minPointRetentionMs, pointsMs ?? 0);
   const needed = new Set(points.filter(({ takenAtMs }) => takenAtMs >= sinceMs).map(({ backup }) => backup));
@@ -233,11 +245,11 @@ export async function pruneBackups(
   const faulty = known.filter(
     ({ id, fault }) => fault !== undefined && fault.kind !== 'unfinished' && !old.includes(id),
   );
-  const left = clusters.map((one) => ({ ...one, backups: one.backups.filter(({ id }) => !old.includes(id)) }));
+  const left = found.map((one) => ({ ...one, backups: one.backups.filter(({ id }) => !old.includes(id)) }));
   return { ...removed, old, faulty, clusters: left };
 }
 
-/** Removes all backups of one cluster. Throws CONFLICT unless another cluster has an intact one. */
+/** Removes all backups of one cluster. Throws CONFLICT unless another cluster has an intact one with keys. */
 export async function removeCluster(store: Storage, selector: string, isReal: boolean): Promise<Pruned> {
   const catalog = await Catalog.open(store);
   const known = await catalog.all();
@@ -245,8 +257,10 @@ export async function removeCluster(store: Storage, selector: string, isReal: bo
   const clusters = await clustersIn(store, catalog);
   const selected = selectCluster(clusters, selector);
   const ids = idsOf(selected);
-  if (!known.some(({ id, fault }) => fault === undefined && !ids.has(id))) {
-    const message = `cannot remove cluster ${selector}: no intact backup would be left. Back up the current cluster first`;
+  if (
+    !known.some(({ id, manifest, fault }) => fault === undefined && !ids.has(id) && manifest && keysIn(manifest) > 0)
+  ) {
+    const message = `cannot remove cluster ${selector}: no intact backup with keys would be left. Back up the current cluster first`;
     throw new RingraftError('CONFLICT', message);
   }
   const old = [...ids];

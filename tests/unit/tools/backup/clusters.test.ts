@@ -6,6 +6,7 @@ import test, { type ExecutionContext } from '#ava';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
 import { type ClusterQuery, chooseCluster } from '../../../../src/tools/backup/choose-cluster.js';
 import { findMoment, pointsIn, pruneBackups, removeCluster } from '../../../../src/tools/backup/index.js';
+import { encodeJson, manifestOf } from '../../../../src/tools/backup/manifest.js';
 import { movePoints } from '../../../../src/tools/backup/moved-points.js';
 import { useGzipAtOnce } from '../../../support/gzip-at-once.js';
 import { listBackups } from '../../../support/list-backups.js';
@@ -79,6 +80,26 @@ test('a backup without an id does not belong to a cluster that was bootstrapped 
   t.deepEqual(await restore(), [1, 3]);
 });
 
+test('a later backup without an id does not displace the last one with an id', async (t) => {
+  const { cluster, backUp, prune } = setUp(t, 'old');
+  await backUp('a');
+  cluster.replace(undefined);
+  await backUp('xy');
+  t.deepEqual(await prune(), []);
+});
+
+test('overwrites in a chain that is too large to count do not pass for restored keys', async (t) => {
+  const { cluster, store, write, backUp, restore } = setUp(t, 'old');
+  await backUp('ab');
+  cluster.replace('new', restoredRevision);
+  await backUp('a');
+  write('a');
+  const last = await cluster.create(store);
+  const files = last.files.map((file) => ({ ...file, bytes: 2 ** 30 }));
+  await store.put(manifestOf(last.id), encodeJson({ ...last, files }));
+  t.deepEqual(await restore(), [2, 2]);
+});
+
 test('an upgrade, an older kvctl and a forced recovery make no second cluster', async (t) => {
   const { cluster, backUp, restore, prune } = setUp(t, undefined);
   const ids = [];
@@ -132,8 +153,10 @@ test('a cluster is removed on request, but not the last one', async (t) => {
   const { cluster, store, backUp, restore, prune } = setUp(t, 'old');
   const { id } = await backUp('abc');
   cluster.replace('new');
+  const empty = await backUp('');
+  await t.throwsAsync(removeCluster(store, 'old', true), { code: 'CONFLICT' });
   await backUp('x');
-  t.deepEqual(await prune(), []);
+  t.deepEqual(await prune(), [empty.id]);
   await t.throwsAsync(restore({ selector: 'new', backupId: id }), { code: 'BAD_REQUEST' });
   await t.throwsAsync(removeCluster(store, 'odd', true), { code: 'NOT_FOUND', message: /old, new/ });
   for (const isReal of [false, true]) t.deepEqual((await removeCluster(store, 'old', isReal)).backups, [id]);

@@ -3,6 +3,7 @@
  * Method: simulated scenarios. A cluster that is held at level 15 uses the subjects of release 0.3.
  */
 import test from '#ava';
+import { newestFeatureLevel } from '../../src/base/index.js';
 import { adminSubject, clusterIdOf, levelOf, managerSubject } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { Life } from './life.js';
@@ -12,7 +13,11 @@ const small = { shards: 1, seeds: [1] };
 const heldAt = (level: number) => ({ ...small, management: { level, downAfterMs: 600_000 } });
 const nodeLevels = (s: ClusterScenario) => s.cluster.nodes.map(({ host }) => host && levelOf(host.maps.current));
 const untilRisen = (s: ClusterScenario) =>
-  s.until(() => nodeLevels(s).every((level) => level === 16), 20_000, 'every node has level 16');
+  s.until(
+    () => nodeLevels(s).every((level) => level === newestFeatureLevel),
+    20_000,
+    'every node has the newest level',
+  );
 const terms = (s: ClusterScenario) =>
   s.cluster.nodes.flatMap(({ host }) => [...(host?.replicas() ?? [])].map(({ raft }) => raft.currentTerm));
 
@@ -127,7 +132,7 @@ for (const level of [14, 15]) {
       // Without Raft messages there is no manager to ask.
       s.cluster.network.watch = ({ message }) => !message.subject.includes('.raft.');
       for (const node of [late, s.node('n1')]) node.start();
-      await s.until(() => nodeLevels(s)[1] === 16, 10_000, 'n2 has the level');
+      await s.until(() => nodeLevels(s)[1] === newestFeatureLevel, 10_000, 'n2 has the level');
     }),
   );
 }

@@ -66,6 +66,7 @@ export const allowed = {
     'protocol/config',
     'protocol/ring',
     'protocol/transport',
+    'protocol/wire',
   ],
   'client/locks': ['base', 'client/api', 'client/direct'],
   'client/sdk': [

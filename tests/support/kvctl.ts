@@ -9,6 +9,7 @@ import { packageRoot } from '../../src/base/index.js';
 import {
   connect,
   connectForChanges,
+  findServingClusters,
   openJetStream,
   readChanges,
   readJetStream,
@@ -43,7 +44,15 @@ const collecting = (chunks: Buffer[], onOutput?: KvctlOptions['onOutput']): Writ
 export type KvctlProgram = (args: readonly string[], io: Parameters<typeof run>[1]) => Promise<number>;
 
 const thisBuild: KvctlProgram = (args, io) =>
-  run(args, io, { version, connect, connectApplication: connectForChanges, readChanges, readJetStream, openJetStream });
+  run(args, io, {
+    version,
+    connect,
+    connectApplication: connectForChanges,
+    readChanges,
+    readJetStream,
+    openJetStream,
+    findServingClusters,
+  });
 
 export async function kvctl(
   args: readonly string[],

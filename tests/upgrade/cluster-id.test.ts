@@ -38,6 +38,8 @@ for (const release of releases.filter(({ level }) => supports(level, 'lineage'))
       incarnations: await Promise.all(cluster.nodeIds.map(async (id) => (await client.nodeStatus(id)).incarnation)),
     });
     const before = await facts();
+    const backups = join(cluster.directory, 'backups');
+    await cluster.output('backup', 'create', backups);
 
     const strays = ['n1', 'n2'].map((id) => {
       const args = [
@@ -58,6 +60,14 @@ for (const release of releases.filter(({ level }) => supports(level, 'lineage'))
     await until('the old manager declares its n3 down, although the new n3 runs', () =>
       strays.some(({ log }) => /"kind":"nodeChanged".*n3/.test(log.join(''))),
     );
+    const rivals = /2 clusters named test have a majority \(ids \w{16}, \w{16}\)/;
+    await until('status names both clusters, also when it reaches the old one', async () =>
+      rivals.test((await cluster.kvctl(['status'])).stdout.toString()),
+    );
+    await until('a restore is refused', async () => {
+      const { code, stderr } = await cluster.kvctl(['backup', 'restore', backups, '--replace', '--dry-run']);
+      return code === 4 && rivals.test(stderr);
+    });
     await stopStrays();
 
     await cluster.untilSettled();

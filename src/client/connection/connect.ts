@@ -34,7 +34,7 @@ export type ConnectRequest = {
   readonly node?: NodeId | undefined;
 };
 
-const natsOptions = ({ config, servers, timeoutMs }: Omit<ConnectRequest, 'cluster'>): NatsOptions => ({
+export const natsOptions = ({ config, servers, timeoutMs }: Omit<ConnectRequest, 'cluster'>): NatsOptions => ({
   ...config?.nats,
   servers,
   name: 'kvctl',

@@ -14,3 +14,4 @@ export {
   readJetStream,
 } from './connect.js';
 export { remoteOf } from './remotes.js';
+export { findServingClusters } from './serving-clusters.js';

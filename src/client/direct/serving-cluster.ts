@@ -105,8 +105,10 @@ export class ServingCluster {
     if (this.denied.has(subject)) return undefined;
     try {
       const response = await this.inbox.request(subject, payload, timeoutMs);
-      const { map, leaders = [] } = parseAnswer<Partial<ClusterMapAnswer>>(response);
-      return map !== undefined && Array.isArray(map.shards) ? { map, leaders } : undefined;
+      const { map, leaders = [], hasStrays } = parseAnswer<Partial<ClusterMapAnswer>>(response);
+      return map !== undefined && Array.isArray(map.shards)
+        ? { map, leaders, ...(hasStrays === true && { hasStrays }) }
+        : undefined;
     } catch (error) {
       if (!isRingraftError(error) || error.code === 'CLOSED' || (mustRespond && error.code === 'TIMEOUT')) throw error;
       if (error.code === 'DENIED') this.denied.add(subject);

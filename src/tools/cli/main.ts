@@ -7,6 +7,7 @@ import { packageRoot } from '../../base/index.js';
 import {
   connect,
   connectForChanges,
+  findServingClusters,
   openJetStream,
   readChanges,
   readJetStream,
@@ -59,7 +60,14 @@ async function main(): Promise<void> {
   const outlastInterrupt = (): void => {
     outlasts = true;
   };
-  const adapters = { connect, connectApplication: connectForChanges, readChanges, readJetStream, openJetStream };
+  const adapters = {
+    connect,
+    connectApplication: connectForChanges,
+    readChanges,
+    readJetStream,
+    openJetStream,
+    findServingClusters,
+  };
   process.exitCode = await run(process.argv.slice(2), io, {
     version,
     outlastInterrupt,

@@ -11,11 +11,11 @@ import {
   type ClusterMap,
   censusSubject,
   clusterIdOf,
+  establishedMapIn,
   isClusterId,
   joiningParts,
   managerSubject,
   noClusterId,
-  withWholeBuckets,
 } from '../../../protocol/wire/index.js';
 import { Recent } from './recent.js';
 
@@ -124,16 +124,6 @@ function reportIn(payload: Buffer): NodeReport | undefined {
       replaces: Array.isArray(replaces) ? replaces : undefined,
       isWithdrawn: isWithdrawn === true,
     };
-  } catch {
-    return undefined;
-  }
-}
-
-/** The map in a response. Undefined if there is none, or if the node only computed it from its configuration. */
-export function establishedMapIn(payload: Buffer): ClusterMap | undefined {
-  try {
-    const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
-    return map !== undefined && map.epoch > 0 && Array.isArray(map.nodes) ? withWholeBuckets(map) : undefined;
   } catch {
     return undefined;
   }

@@ -7,9 +7,15 @@
  */
 import { type Clock, type Logger, type NodeId, pause, RingraftError } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
-import { adminSubject, type ClusterMap, isFenced, joiningParts } from '../../../protocol/wire/index.js';
+import {
+  adminSubject,
+  type ClusterMap,
+  establishedMapIn,
+  isFenced,
+  joiningParts,
+} from '../../../protocol/wire/index.js';
 import { noManager } from '../joining.js';
-import { Census, establishedMapIn, idOrNone } from './census.js';
+import { Census, idOrNone } from './census.js';
 import { Recent } from './recent.js';
 import { electionAllowanceMs } from './withdrawal.js';
 

@@ -9,6 +9,7 @@ import {
   adminSubject,
   type ClusterMap,
   clusterIdOf,
+  establishedMapIn,
   gossipAllSubject,
   gossipSubject,
   isFenced,
@@ -17,7 +18,7 @@ import {
   type StrayNode,
 } from '../../../protocol/wire/index.js';
 import { decodeMessage } from '../swim/message.js';
-import { establishedMapIn, idOrNone } from './census.js';
+import { idOrNone } from './census.js';
 import { Recent } from './recent.js';
 
 export const probeEveryMs = 5000;

@@ -7,6 +7,7 @@ import type { ClusterHealth } from '../../../protocol/health/index.js';
 import {
   type ComparedDiskSpeed,
   clusterIdOf,
+  isFenced,
   type LastBackup,
   type MemoryParts,
   type NodeCondition,
@@ -48,6 +49,7 @@ import { engineLine } from '../parts/engine-line.js';
 import { findingText } from '../parts/findings.js';
 import { memoryLine, memoryTable } from '../parts/memory-lines.js';
 import { differenceText } from '../parts/replica-differences.js';
+import { rivalsText } from '../parts/stray-findings.js';
 
 type NodeRow = {
   readonly id: NodeId;
@@ -198,6 +200,15 @@ const isWithoutData = ({ running, isEmpty }: NodeRow): boolean => !running || is
 /** The conditions appear only in the table. `kvctl node ls` has them as JSON. */
 type Seen = { readonly found: Found; readonly conditions: ReadonlyMap<NodeId, NodeCondition> };
 
+/** Short, because it delays every `status` of a cluster below the feature level of scoped subjects. */
+const rivalWaitMs = 250;
+
+/** Nodes of release 0.3 and older report no strays, so kvctl looks for a second cluster itself. */
+async function rivalFindings(context: Context, { map }: ClusterHealth): Promise<readonly Finding[]> {
+  const ids = isFenced(map) ? [] : await context.servingClusters(rivalWaitMs);
+  return ids.length > 1 ? [{ severity: 'problem', message: rivalsText(map.cluster, ids) }] : [];
+}
+
 async function look(context: Context): Promise<Seen> {
   const local = readState(context.stateDirectory);
   const client = await context.connect();
@@ -213,7 +224,10 @@ async function look(context: Context): Promise<Seen> {
   const leaderless = shards.filter(({ leader }) => leader === null).length;
   const silent = nodes.filter(isWithoutData).map(({ id }) => id);
   const recovery = [...judgeMajorities(health, silent), ...judgeRecovery(map, context.clock.wallMs())];
-  const findings = findingsOf(health, nodes, [...judgeBackup(lastBackup), ...recovery, ...expiring]);
+  const findings = [
+    ...(await rivalFindings(context, health)),
+    ...findingsOf(health, nodes, [...judgeBackup(lastBackup), ...recovery, ...expiring]),
+  ];
   const problems = findings.filter(({ severity }) => severity === 'problem').map(({ message }) => message);
   const verdict = verdictOf(health, problems);
   const found: Found = {

@@ -60,6 +60,7 @@ export type Dependencies = {
   connect(request: ConnectRequest): Promise<RingraftClient>;
   /** For a user that NATS denies `connect`. Without it, every command needs an administrator. */
   connectApplication?(request: ConnectRequest): Promise<ApplicationConnection>;
+  findServingClusters?(request: ConnectRequest, waitMs: number): Promise<readonly string[]>;
   /** Reads every key of a JetStream key-value bucket. */
   readJetStream(request: Omit<ConnectRequest, 'cluster'>, bucket: string): AsyncIterable<JetStreamEntry>;
   openJetStream(request: Omit<ConnectRequest, 'cluster'>, address: StreamAddress): Promise<JetStreamStream>;
@@ -303,6 +304,11 @@ export class Context {
       if (!this.isNoAdministrator(error)) throw error;
       throw withAdviceIfDenied(error, "this needs an administrator's login, such as -c admin.config.json");
     }
+  }
+
+  /** The ids of the clusters with the target's name that show a majority within `waitMs`. */
+  async servingClusters(waitMs: number): Promise<readonly string[]> {
+    return this.dependencies.findServingClusters?.({ ...this.target(), timeoutMs: this.timeoutMs }, waitMs) ?? [];
   }
 
   private isNoAdministrator(error: unknown): error is RingraftError {

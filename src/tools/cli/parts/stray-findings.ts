@@ -14,3 +14,6 @@ export function strayText({ cluster, clusterId, state, strays }: StrayFinding): 
   const nodes = strays.length === 1 ? 'node' : 'nodes';
   return `stray ${nodes} ${names} of another cluster named ${cluster} (id ${clusterId}): ${remedies[state]}`;
 }
+
+export const rivalsText = (cluster: string, ids: readonly string[]): string =>
+  `${ids.length} clusters named ${cluster} have a majority (ids ${ids.join(', ')}). Stop the nodes of all but one, or change the nodes' login`;

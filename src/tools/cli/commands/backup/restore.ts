@@ -5,7 +5,7 @@
 
 import { isRingraftError, RingraftError, systemRandom } from '../../../../base/index.js';
 import { counted, parseLatestTime } from '../../../../base/text/index.js';
-import type { ClusterSettings } from '../../../../protocol/wire/index.js';
+import { type ClusterSettings, isFenced } from '../../../../protocol/wire/index.js';
 import {
   type Chain,
   chooseCluster,
@@ -28,6 +28,10 @@ import { warnOfPassedOver, withOlderBackup } from '../../parts/backup-faults.js'
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
 import { settingsLine } from '../../parts/cluster-settings.js';
 import { warnOfLevelOne } from '../../parts/level-one-backup.js';
+import { rivalsText } from '../../parts/stray-findings.js';
+
+/** Long enough for the manager of a busy cluster in another region to respond. */
+const rivalWaitMs = 2000;
 
 const leftOutWords = (count: number | undefined): string =>
   count === undefined ? '' : `; left out ${counted(count, 'key')} on a lease`;
@@ -64,6 +68,14 @@ function checkBucketOption(context: Context, { chain, options }: Job): void {
   const hasOthers = chain.newest.manifest.buckets.some(({ name }) => name !== context.args.bucket);
   if (options.replaces && hasOthers) throw new RingraftError('BAD_REQUEST', message);
   context.warn(message);
+}
+
+/** A connection reaches either of two clusters with one name, and a restore into the wrong one would roll its data back. */
+async function checkSoleCluster(context: Context): Promise<void> {
+  const { map, hasStrays = false } = await (await context.connect()).map();
+  if (isFenced(map) && !hasStrays) return;
+  const ids = await context.servingClusters(rivalWaitMs);
+  if (ids.length > 1) throw new RingraftError('CONFLICT', `nothing was restored: ${rivalsText(map.cluster, ids)}`);
 }
 
 const plannedWords: Readonly<Record<PlannedBucket['action'], string>> = {
@@ -215,6 +227,7 @@ export const restore: Command = {
     const isDryRun = flag(args, 'dryRun');
     const job = { store, chain, options, excluded };
     checkBucketOption(context, job);
+    await checkSoleCluster(context);
     announce(context, chain, isDryRun);
     return isDryRun ? runDry(context, job) : runReal(context, job, bucket === undefined && args.settings !== false);
   },

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
-import { adminSubject, censusSubject, clusterIdOf } from '../../src/protocol/wire/index.js';
+import { adminSubject, censusSubject, clusterIdOf, mapSubject, scopedSubject } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import {
   afterLoss,
@@ -85,5 +85,35 @@ test(
     crash(s.cluster.nodes);
     await t.throwsAsync(s.wait(s.client.raw.map(1000)), { code: 'NO_LEADER' });
     crash(old.nodes);
+  }),
+);
+
+test(
+  'the command of a client that has not heard of a second majority changes only its own cluster',
+  clusterScenario(small, async (t, s) => {
+    const old = await afterLoss(s);
+    await returnRunning(s, old.nodes);
+    await s.until(() => old.whatIsLeft() === undefined, 20_000, 'the old cluster has a manager');
+    await s.wait(s.client.raw.manage({ op: 'createBucket', name: 'ours' }));
+    await s.run(500);
+    const found = [s.cluster, old].map(({ map }) => map?.buckets.some(({ name }) => name === 'ours'));
+    t.deepEqual(found, [true, false]);
+    crash(old.nodes);
+  }),
+);
+
+test(
+  'a client follows a new cluster although a passive subscriber hides that the old one is gone',
+  clusterScenario(small, async (t, s) => {
+    const old = s.addCluster('old-');
+    start(old.nodes);
+    await s.until(() => old.whatIsLeft() === undefined, 20_000, 'the old cluster serves');
+    const client = s.newClient(2);
+    await s.wait(client.connect());
+    const subject = scopedSubject(mapSubject('sim'), idOf(old));
+    s.cluster.network.connect('tap', client.life).subscribe('client', subject, () => {});
+    crash(old.nodes);
+    await s.begin();
+    t.is(clusterIdOf((await s.wait(client.raw.map())).map), idOf(s.cluster));
   }),
 );

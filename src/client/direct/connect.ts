@@ -47,7 +47,7 @@ export async function connectClient(bus: Bus, options: ConnectOptions): Promise<
     return routed;
   };
   inbox.commandHeaders = () => {
-    const id = serving.unfencedId;
+    const id = serving.clusterId;
     if (id === undefined) return undefined;
     refreshMap();
     return { [clusterIdHeader]: id };

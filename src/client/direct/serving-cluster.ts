@@ -21,6 +21,7 @@ import type { Inbox } from './inbox.js';
 import { parseAnswer } from './map-source.js';
 
 const maxRequestMs = 1000;
+const maxSilentRounds = 10;
 const mapRequest = Buffer.from(JSON.stringify({ op: 'map' }));
 
 const withoutLeaders = (map: ClusterMap): ClusterMapAnswer => ({ map, leaders: map.shards.map(() => null) });
@@ -28,6 +29,8 @@ const withoutLeaders = (map: ClusterMap): ClusterMapAnswer => ({ map, leaders: m
 export class ServingCluster {
   private known: ClusterMap | undefined;
   private scope: string | undefined;
+  /** The map requests in a row that only another cluster has answered, without knowing of strays. */
+  private silentRounds = 0;
   /** The subjects that NATS has denied. It would log every further attempt. */
   private readonly denied = new Set<string>();
 
@@ -42,9 +45,9 @@ export class ServingCluster {
     return this.scope === undefined ? subject : scopedSubject(subject, this.scope);
   }
 
-  /** The id of the chosen cluster if it is not fenced. It has no scoped subjects then, and may not know of strays. */
-  get unfencedId(): string | undefined {
-    return this.known === undefined || isFenced(this.known) ? undefined : clusterIdOf(this.known);
+  /** The id of the chosen cluster. Commands carry it, because a stray may have appeared since the last map. */
+  get clusterId(): string | undefined {
+    return this.known && clusterIdOf(this.known);
   }
 
   /** Returns `answer`, or the serving cluster's if it is a stray's. Rejects with NO_LEADER if only a stray responds. */
@@ -61,6 +64,7 @@ export class ServingCluster {
     const needsScope = this.scope !== id && (chosen !== answer || answer.hasStrays === true);
     const scoped = needsScope ? await this.askNodes(chosen.map, timeoutMs) : undefined;
     this.known = chosen.map;
+    this.silentRounds = 0;
     this.scope = scoped !== undefined || (this.scope === id && isFenced(chosen.map)) ? id : undefined;
     return scoped ?? chosen;
   }
@@ -75,7 +79,9 @@ export class ServingCluster {
 
   private async resolve(answer: ClusterMapAnswer, timeoutMs: number): Promise<ClusterMapAnswer> {
     const { known } = this;
-    const own = known && (await this.askNodes(known, timeoutMs));
+    // A passive subscriber suppresses "no responders". Silence then counts, once the other cluster has had the time to notice ours.
+    this.silentRounds = isFenced(answer.map) && answer.hasStrays !== true ? this.silentRounds + 1 : 0;
+    const own = this.silentRounds > maxSilentRounds ? undefined : known && (await this.askNodes(known, timeoutMs));
     // The nodes of a fenced cluster withdraw if it has lost its majority for long.
     if (own !== undefined) return own;
     const { cluster } = answer.map;

@@ -225,7 +225,7 @@ export function cancelMove(map: ClusterMap, id: number, report: ShardReport | un
   }
   const up = new Set(receivers(map).map((node) => node.id as string));
   // The targets that a redirected move has given up are listed before its sources.
-  const stays = shard.leaving.filter((node) => up.has(node)).slice(-report.missing.length);
+  const stays = shard.leaving.slice(-report.missing.length).filter((node) => up.has(node));
   const homes: NodeId[] = [];
   for (const home of replicaNodesOf(shard)) {
     const old = report.missing.includes(home) ? stays.shift() : home;

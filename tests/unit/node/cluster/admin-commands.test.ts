@@ -255,6 +255,9 @@ test('cancelMove: CONFLICT once voters change, before a leader has reported, or 
   t.is(cancel(undefined), 'CONFLICT');
   for (const condition of ['draining', 'down'] as const)
     t.is(cancel(early, be(underWay, n1, condition)), 'CONFLICT', condition);
+  const five = { ...four, nodes: [...four.nodes, aMapNode(n5)] };
+  const retargeted = moving(five, 1, [n4, n2, n3], [n5, n1]);
+  t.is(cancel(early, be(retargeted, n1, 'draining')), 'CONFLICT', 'it does not return to an abandoned target');
   t.is(
     refusal(() => orders.cancelMove(underWay, 99, early)),
     'WRONG_SHARD',

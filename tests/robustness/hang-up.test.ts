@@ -26,7 +26,7 @@ async function reloadAs(user: string, words: string, count: number): Promise<voi
   writeFileSync(cluster.configPath, JSON.stringify({ ...config, nats: { ...config.nats, user } }));
   const before = timesLogged(words);
   process.kill(cluster.pidOf('n1') as number, 'SIGHUP');
-  await until(words, () => !cluster.nodeOf('n1').isRunning || timesLogged(words) === before + count);
+  await until(words, () => !cluster.nodeOf('n1').isRunning || timesLogged(words) >= before + count);
   if (!cluster.nodeOf('n1').isRunning) throw new Error('kvd has ended');
 }
 

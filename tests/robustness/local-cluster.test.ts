@@ -25,7 +25,7 @@ t.test('up, status and down: a local cluster from a directory with a space', asy
   t.equal((await local('put', 'k', 'v', '-t', '60s')).code, 0, 'the local cluster is found');
   // A new cluster may still be moving its leaders.
   const status = await until('status succeeds', async () => {
-    const result = await local('status', '-o', 'json');
+    const result = await local('status', '--check', '-o', 'json');
     return result.code === 0 && result;
   });
   t.match(JSON.parse(status.stdout.toString()), { healthy: true, nodes: [{ id: 'n1' }, { id: 'n2' }, { id: 'n3' }] });

@@ -27,7 +27,8 @@ const scrapeAll = (): Promise<string> =>
     const text = await scrape();
     const isLed = valuesOf(text, 'ringraft_cluster_shards_without_leader')[0] === 0;
     const isReplicated = valuesOf(text, 'ringraft_cluster_shards_under_replicated')[0] === 0;
-    return isLed && isReplicated && !valuesOf(text, 'ringraft_up').includes(0) && text;
+    const areReady = ['ringraft_up', 'ringraft_ready'].every((name) => !valuesOf(text, name).includes(0));
+    return isLed && isReplicated && areReady && text;
   });
 
 /** `kvctl status` exits with 1 while the cluster is not healthy, as during a change of leaders. */

@@ -11,12 +11,12 @@ import { levelOf } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
-import { untilNothingMissing, untilWell } from './replacement.js';
+import { until, untilWell } from './replacement.js';
 
 const levelNow = async (client: RingraftClient): Promise<number> => levelOf((await client.map()).map);
 
 export const untilLevel = (cluster: TestCluster, client: RingraftClient, wanted: number): Promise<void> =>
-  untilNothingMissing(`the feature level is ${wanted}`, cluster, async () => {
+  until(`the feature level is ${wanted}`, cluster, async () => {
     const level = await levelNow(client);
     return level === wanted ? undefined : `it is ${level}`;
   });
@@ -46,7 +46,7 @@ export async function checkReleaseIsKeptOut(
   const joining = cluster.joinNode('n4');
   // It exits when it is refused, which is no crash.
   void joining.exited;
-  await untilNothingMissing('the released node is told why it is not taken in', cluster, async () => {
+  await until('the released node is told why it is not taken in', cluster, async () => {
     const said = joining.log.join('');
     return said.includes(`needs feature level ${newestFeatureLevel}`) ? undefined : said;
   });
@@ -61,7 +61,7 @@ export async function checkReleaseIsKeptOut(
   const emptied = cluster.startNode('n3');
   if (released.name === '0.1') {
     // Release 0.1 knows no levels, and runs without replicas.
-    await untilNothingMissing('kvctl cluster status names the released node', cluster, async () => {
+    await until('kvctl cluster status names the released node', cluster, async () => {
       const { code, text } = await kvctl(cluster, present, 'cluster', 'status');
       return code === 1 && /^problem: .*\bn3\b.*\blevel\b/m.test(text) ? undefined : text;
     });

@@ -98,7 +98,7 @@ export async function recordPrograms(
       const result = await run(...command.split(' '), ...more);
       // `node ls` has other columns if the manager takes more than a second.
       const isUnsteady = needingSteadiness.has(command)
-        ? result.code !== 0
+        ? result.code !== 0 || /\b(Degraded|Down):/.test(result.printed)
         : /nodes up\n|"silent"/.test(result.printed);
       if (isUnsteady) throw new Error(result.printed + result.said);
       return result;

@@ -2,33 +2,37 @@
  * The steps of a rolling upgrade, as operators do them: SIGTERM, the other program on the same
  * directory and configuration, then the next one once `kvctl cluster status` reports a healthy cluster.
  */
-
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { NodeStatus } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
-import { until } from '../support/until.js';
 import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
 
+const lookEveryMs = 250;
 /** Only guards against a hang; it is not a performance threshold. */
 const stepTimeoutMs = 180_000;
 
-/** Waits until `look` names nothing that is missing. A failure shows its last result and the nodes' logs. */
-export async function untilNothingMissing(
+/** Unlike `until` of the fixture, it fails at once if `look` throws: no request may fail during an upgrade. */
+export async function until(
   what: string,
   cluster: TestCluster,
   look: () => Promise<string | undefined>,
 ): Promise<void> {
-  await until(what, async () => {
-    const missing = await look();
-    if (missing === undefined) return true;
-    throw new Error([missing, ...cluster.nodeIds.map((id) => cluster.logOf(id).slice(-3000))].join('\n'));
-  });
+  const deadlineMs = performance.now() + stepTimeoutMs;
+  let missing: string | undefined = 'nothing was seen';
+  while (performance.now() < deadlineMs) {
+    missing = await look();
+    if (missing === undefined) return;
+    await sleep(lookEveryMs);
+  }
+  const logs = cluster.nodeIds.map((id) => cluster.logOf(id).slice(-3000)).join('\n');
+  throw new Error(`${what}: not in time: ${missing}\n${logs}`);
 }
 
 /** Waits until the build's `kvctl cluster status` exits with 0. */
 export const untilWell = (cluster: TestCluster, build: Build): Promise<void> =>
-  untilNothingMissing('the cluster is healthy', cluster, async () => {
+  until('the cluster is healthy', cluster, async () => {
     const { code, stdout, stderr } = await runKvctl(build, cluster, ['cluster', 'status']);
     return code === 0 ? undefined : `exit code ${code}\n${stdout}${stderr}`;
   });
@@ -82,7 +86,7 @@ async function tryCopy(cluster: TestCluster, client: RingraftClient, { from, to 
   const [led, old] = [replicaOn(senderBefore, shardId), replicaOn(receiverBefore, shardId)];
   let isSent = false;
   await client.rebuildReplica(shardId, to, stepTimeoutMs);
-  await untilNothingMissing(`${to} has a new replica of shard ${shardId} from ${from}`, cluster, async () => {
+  await until(`${to} has a new replica of shard ${shardId} from ${from}`, cluster, async () => {
     const [sender, receiver] = await statuses();
     const replica = replicaOn(receiver, shardId);
     if (replica === undefined || replica.replicaId === old?.replicaId || replica.role !== 'follower') {
@@ -105,7 +109,7 @@ export async function passLeadership(client: RingraftClient, one: string, other:
 
 /** Waits until every node has trimmed its log, so that older data exists only in snapshots. */
 export const untilTrimmed = (cluster: TestCluster, client: RingraftClient): Promise<void> =>
-  untilNothingMissing('every log is trimmed', cluster, async () => {
+  until('every log is trimmed', cluster, async () => {
     const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
     const missing = statuses.filter(({ counters }) => (counters.logTrims ?? 0) === 0).map(({ nodeId }) => nodeId);
     return missing.length === 0 ? undefined : missing.join(', ');

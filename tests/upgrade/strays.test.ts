@@ -39,11 +39,18 @@ for (const release of releases.filter(
       cluster.startNode(id, ['--data', join(cluster.directory, 'new', id), '--replace-cluster', oldId]);
     await until('a client of the old cluster follows', async () => (await client.map()).map.foundedAtMs !== undefined);
     await cluster.untilSettled();
+    await until('the stray is found', async () => (await status()).strays.length > 0);
     await cluster.output('backup', 'restore', backups);
     for (const key of keys)
       t.equal(String((await client.get('default', key, { consistency: 'quorum' }))?.value), 'saved');
     for (let round = 0; round < 10; round++) {
-      const { strays, nodes } = await status();
+      const { strays, nodes } = await until('all nodes respond', async () => {
+        const found = await status();
+        // The stray's own view must fail the test, so only a report that has the new cluster's id is repeated.
+        return (
+          (found.clusterId === oldId || found.nodes.every(({ running }: { running: boolean }) => running)) && found
+        );
+      });
       t.strictSame(strays, [{ node: 'n2', clusterId: oldId, state: 'oldRelease', hasMajority: false }]);
       t.strictSame(
         nodes.map(({ pid }: { pid: number }) => pid),

@@ -20,6 +20,7 @@ import { ringHash, ringSize } from '../../protocol/ring/index.js';
 import { allShards, type MapBucket, type MapShard, type NodeStatus } from '../../protocol/wire/index.js';
 import { waitingCopiesOf } from './leaderless-replicas.js';
 import { replacementOf } from './replacement.js';
+import { straysOf } from './strays.js';
 import type { SurveyedNode } from './survey.js';
 
 export type Verdict = {
@@ -258,6 +259,7 @@ export function verdictOf(health: ClusterHealth, problems: readonly string[] = [
   }
   if (cause.length + effects.length + outlook.length === 0)
     return { state: 'healthy', sentence: healthySentence(seen), ...facts };
-  const working = `Reads and writes work; ${nextFailureText(seen)}.`;
+  const isShared = straysOf(nodes).some(({ state }) => state !== 'withdrawn');
+  const working = `Reads and writes ${isShared ? 'that reach this cluster ' : ''}work; ${nextFailureText(seen)}.`;
   return { state: 'degraded', sentence: ['Degraded:', ...cause, working, ...effects, ...outlook].join(' '), ...facts };
 }

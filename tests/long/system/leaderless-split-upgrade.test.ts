@@ -10,7 +10,7 @@ import { operationTimeoutMs } from '../../upgrade/doors.js';
 import { untilLevel } from '../../upgrade/feature-level.js';
 import { connectPrograms, createBucket, listOf, type Programs } from '../../upgrade/features/feature.js';
 import { presentBuild, releasedBuild, releases } from '../../upgrade/releases.js';
-import { untilNothingMissing, untilWell } from '../../upgrade/replacement.js';
+import { until, untilWell } from '../../upgrade/replacement.js';
 
 const keys = Array.from({ length: 60 }, (_, at) => `key-${10 + at}`);
 const isUpper = (key: string): boolean => ringHash(Buffer.from(key)) >= 2 ** 31;
@@ -59,7 +59,7 @@ t.test('a half that release 0.2 moved gets its leaderless keys, and that release
   await untilLevel(cluster, present.client, presentCode.level);
   for (const programs of [present, released])
     t.strictSame(await scanned(programs), before, `the ${programs.build.name} client scans every key`);
-  await untilNothingMissing('the half is handed off', cluster, async () => {
+  await until('the half is handed off', cluster, async () => {
     const { counters } = await present.client.nodeStatus(home);
     return counters.leaderlessCopies === 1 ? undefined : JSON.stringify(counters);
   });

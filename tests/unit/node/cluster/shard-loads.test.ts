@@ -86,11 +86,12 @@ test('rates, the share of the hottest key, sizes and processor time are known af
 test('an idle node sends one report a minute, and its load drops to zero', async (t) => {
   const fixture = new Fixture();
   await fixture.run(40, fixture.work);
-  const { sent } = fixture;
+  const { sent, measured } = fixture;
   await fixture.run(16);
   t.is(fixture.loads.ofShard(first)?.operationsPerSecond, 500);
   await fixture.run(200);
   t.is(fixture.sent, sent + 4, 'the sizes of its last busy period, then three more');
+  t.is(fixture.measured, measured + 3 * 4, 'it measures its four shards once a minute');
   t.like(fixture.loads.ofShard(first), { operationsPerSecond: 0, bytes: 1000 });
 });
 

@@ -15,7 +15,8 @@ const settled: Configuration = { voters: [one, two, three], outgoing: [], learne
 
 function groupWith(own: ReplicaId, configuration: Configuration, role: 'follower' | 'leader' = 'follower'): Group {
   const status = { role, configuration, progress: [], currentTerm: 1, firstIndex: 1, lastIndex: 1 };
-  return { shardId: shardId(7), replicaId: own, leaderNode: undefined, raft: { configuration, status } } as never;
+  const raft = { configuration, status, lagOf: () => 'unknown' };
+  return { shardId: shardId(7), replicaId: own, leaderNode: undefined, nodes: new Map(), raft } as never;
 }
 
 const refusal = (configuration: Configuration, own = one): string | undefined => {
@@ -47,6 +48,7 @@ test('a new replica shows as a learner until no majority needs the one it replac
     nodeStatus({
       options,
       groups: [group],
+      maps: { shard: () => undefined },
       damaged: [],
       peers: [],
       wal,

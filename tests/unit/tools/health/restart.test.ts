@@ -4,7 +4,7 @@
  */
 
 import test from '#ava';
-import { nodeId, shardId, systemShardId } from '../../../../src/base/index.js';
+import { nodeId, replicaId, shardId, systemShardId } from '../../../../src/base/index.js';
 import { ClusterHealth, neededText, type SurveyedNode } from '../../../../src/protocol/health/index.js';
 import type { ClusterMap, ClusterView, ShardStatus } from '../../../../src/protocol/wire/index.js';
 import { notBackText } from '../../../../src/tools/cli/parts/restart-steps.js';
@@ -169,4 +169,9 @@ test('a replica that is still being moved in does not block the other nodes', (t
   const moving = situation([{}, {}, { role: 'learner' }, {}], { map: { ...map, shards: [moved] } });
   t.is(missingOf('n3', moving), undefined);
   t.is(reasonToKeep('n2', moving), undefined);
+  const voters = ['n1', 'n2', 'n4'].map((id) => ({ node: nodeId(id), replicaId: aShard({}).replicaId }));
+  const rebuilt = { role: 'learner', replicaId: replicaId(70_000) } as const;
+  const both = situation([{ voters }, rebuilt, { role: 'learner' }, {}], { map: moving.map });
+  t.is(missingOf('n2', both), 'its replica of shard 7 does not vote yet');
+  t.is(missingOf('n3', both), undefined);
 });

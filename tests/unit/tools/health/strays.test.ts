@@ -1,9 +1,12 @@
 /** Goal: every stray is named once, with the worst state that a node reports. Method: written reports. */
 import test from '#ava';
-import { nodeId } from '../../../../src/base/index.js';
+import { nodeId, systemShardId } from '../../../../src/base/index.js';
+import { ClusterHealth } from '../../../../src/protocol/health/index.js';
 import type { StrayNode } from '../../../../src/protocol/wire/index.js';
 import { findingText } from '../../../../src/tools/cli/parts/findings.js';
-import { judgeStrays } from '../../../../src/tools/health/index.js';
+import { judgeStrays, verdictOf } from '../../../../src/tools/health/index.js';
+import { aClusterMap } from '../../../support/maps.js';
+import { aNode, aShard } from '../../../support/statuses.js';
 
 const n1: StrayNode = { node: nodeId('n1'), clusterId: 'ab', host: 'db1', state: 'withdrawn', hasMajority: false };
 const n2: StrayNode = { node: nodeId('n2'), clusterId: 'ab', state: 'withdrawn', hasMajority: false };
@@ -23,4 +26,14 @@ test('a second majority is a problem, even if only one node sees it', (t) => {
   t.deepEqual(linesOf([{ ...n2, state: 'serving', hasMajority: true }], [n2]), [
     'problem: stray node n2 of another cluster named main (id ab): it has a majority, and accepts writes',
   ]);
+});
+
+test('the verdict does not promise that all requests work while a stray answers some', (t) => {
+  const sentenceWith = (stray: StrayNode): string => {
+    const status = aNode('n1', [aShard({ shardId: systemShardId, role: 'leader' })], { strays: [stray] });
+    const health = new ClusterHealth(aClusterMap([status.nodeId], []), [{ id: status.nodeId, state: 'up', status }]);
+    return verdictOf(health, ['a problem']).sentence;
+  };
+  t.regex(sentenceWith({ ...n2, state: 'oldRelease' }), /Reads and writes that reach this cluster work;/);
+  t.regex(sentenceWith(n2), /Reads and writes work;/);
 });

@@ -7,17 +7,18 @@ import { isFullRun } from '../support/sampled.js';
 import { mistakeKinds } from './faults.js';
 import type { SeedResult } from './mode.js';
 import { boundSample, type Coverage, lockSample, missing, simulationSample, sum, valueSample } from './samples.js';
-import { type Feature, features } from './store/features.js';
+import { type Feature, mistakes } from './store/features.js';
 
 const some =
   (of: (result: SeedResult) => number) =>
   (results: readonly SeedResult[]): boolean =>
     sum(results, of) > 0;
 
-/** In a full run the seed adds further features, which makes it several times longer. */
+const onlyFlags = (on: readonly Feature[]): readonly string[] => ['--store', '--on', on.join(), '--off', 'others'];
+
+/** In a full run the seed adds further features, which makes it several times longer. Mistakes have their own samples. */
 function storeFlags(on: readonly Feature[], off: readonly Feature[]): readonly string[] {
-  const others = features.filter((feature) => !on.includes(feature));
-  return ['--store', '--on', on.join(), '--off', (isFullRun ? off : others).join()];
+  return isFullRun ? ['--store', '--on', on.join(), '--off', [...off, ...mistakes].join()] : onlyFlags(on);
 }
 
 const samples: readonly (readonly [flags: readonly string[], seeds: number, coverage: Coverage<SeedResult>])[] = [
@@ -46,12 +47,12 @@ const samples: readonly (readonly [flags: readonly string[], seeds: number, cove
     },
   ],
   [
-    storeFlags(mistakeKinds, ['bulk', 'mirror']),
+    onlyFlags(mistakeKinds),
     1,
     { 'every mistake': (all) => missing(all, [...mistakeKinds, 'stop-refused-during-snapshot']) === 0 },
   ],
   [
-    storeFlags(['new-cluster', 'old-machines'], ['bulk', 'mirror']),
+    onlyFlags(['new-cluster', 'old-machines']),
     1,
     { 'an old machine that withdrew': (all) => missing(all, ['stray-withdrawn']) === 0 },
   ],

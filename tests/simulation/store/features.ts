@@ -46,7 +46,7 @@ const clusterFeatures = [
 ] as const;
 
 /** The operator's mistakes, which count as cluster features. */
-const mistakes = [...mistakeKinds, 'old-machines'] as const;
+export const mistakes = [...mistakeKinds, 'old-machines'] as const;
 
 export const features = [...bucketFeatures, ...clusterFeatures, ...mistakes] as const;
 export type Feature = (typeof features)[number];

@@ -23,6 +23,7 @@ import {
   Watcher,
 } from '../api/index.js';
 import { connectClient, type KeyClient, type RingraftClient } from '../direct/index.js';
+import { askManagers } from './serving-clusters.js';
 
 export type ConnectRequest = {
   /** The login and other NATS settings; undefined for the defaults. */
@@ -34,7 +35,7 @@ export type ConnectRequest = {
   readonly node?: NodeId | undefined;
 };
 
-export const natsOptions = ({ config, servers, timeoutMs }: Omit<ConnectRequest, 'cluster'>): NatsOptions => ({
+const natsOptions = ({ config, servers, timeoutMs }: Omit<ConnectRequest, 'cluster'>): NatsOptions => ({
   ...config?.nats,
   servers,
   name: 'kvctl',
@@ -69,6 +70,11 @@ export async function connect(request: ConnectRequest): Promise<RingraftClient> 
     await bus.close();
     throw error;
   }
+}
+
+export async function findServingClusters(request: ConnectRequest, waitMs: number): Promise<readonly string[]> {
+  const bus = await connectNats(natsOptions(request), ['client']);
+  return askManagers(bus, systemClock, request.cluster, waitMs).finally(() => bus.close());
 }
 
 export type ReadingOptions = {

@@ -8,10 +8,10 @@ export {
   checkCredentials,
   connect,
   connectForChanges,
+  findServingClusters,
   openJetStream,
   type ReadingOptions,
   readChanges,
   readJetStream,
 } from './connect.js';
 export { remoteOf } from './remotes.js';
-export { findServingClusters } from './serving-clusters.js';

@@ -105,11 +105,12 @@ export class ClusterHealth {
     return this.allShards.filter(({ caughtUp, state }) => state === 'lost' || caughtUp < this.map.replication);
   }
 
-  /** The working shards whose margin is reduced by full disks. */
+  /** The shards that full disks have stopped, or whose margin they reduce. */
   get shortOfSpace(): readonly ShardHealth[] {
     const needed = majorityOf(this.map.replication);
     return this.allShards.filter(
-      ({ state, caughtUp, withSpace }) => state === 'works' && withSpace.length < Math.min(needed, caughtUp),
+      ({ state, caughtUp, withSpace }) =>
+        state === 'noSpace' || (state === 'works' && withSpace.length < Math.min(needed, caughtUp)),
     );
   }
 

@@ -297,6 +297,30 @@ export const featureCases: LimitCases = {
     file: 'tests/robustness/small-messages.test.ts',
     title: 'make the cluster map larger than a message',
   },
+  'snapshots that a node sends at a time': {
+    file: 'tests/long/simulation/snapshot-catch-up.test.ts',
+    title: 'leaves a sending slot for other nodes',
+  },
+  "log in the leader's memory": {
+    file: 'tests/simulation/snapshot-catch-up.test.ts',
+    title: 'within the memory limit',
+  },
+  "log on the leader's disk, which includes the node's other shards": {
+    file: 'tests/simulation/snapshot-catch-up.test.ts',
+    title: 'a disk that fills releases the log',
+  },
+  'log on disk for a replica whose lag has not shrunk in 5 minutes': {
+    file: 'tests/long/simulation/snapshot-catch-up.test.ts',
+    title: 'more slowly than the writers releases the log',
+  },
+  "silence of the replica's node": {
+    file: 'tests/long/simulation/snapshot-catch-up.test.ts',
+    title: 'a follower that dies releases the log',
+  },
+  'time without any progress': {
+    file: 'tests/long/simulation/snapshot-catch-up.test.ts',
+    title: 'releases it when it hangs',
+  },
   'incremental backups on a full one': {
     file: 'tests/unit/tools/backup/damage.test.ts',
     title: 'a chain ends after 30 increments',

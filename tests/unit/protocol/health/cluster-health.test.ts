@@ -118,6 +118,7 @@ test('the last voter with free disk space must stay', (t) => {
   const disk = { state: 'full', freeBytes: 0, reserveBytes: 1 } as const;
   t.is(summary(new ClusterHealth(well.map, withStatus(well, '3', { disk }))), whole);
   t.is(summary(new ClusterHealth(well.map, withStatus(well, '23', { disk }))), 'margin 0, ready 123, may stop 23');
+  t.false(new ClusterHealth(well.map, withStatus(well, '123', { disk })).isReady);
 });
 
 test('a leaderless replica that is being refilled gives a strict quorum no margin', (t) => {

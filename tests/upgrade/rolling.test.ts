@@ -53,7 +53,9 @@ async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
   const checkLock = release.version === '0.1' ? undefined : await contendForLock(t, cluster, [released, present]);
   const replace = async (id: string, build: Build): Promise<void> => {
     const step = `${id} is ${build === present ? 'upgraded' : 'downgraded'}`;
-    t.equal(await load.during(step, () => replaceNode(cluster, id, build)), 0, step);
+    const { log } = cluster.nodeOf(id);
+    const code = await load.during(step, () => replaceNode(cluster, id, build));
+    t.equal(code, 0, step, { log: log.join('').slice(-3000) });
   };
   await replace('n1', present);
   await load.during('a released node sends a snapshot', () => copyReplica(cluster, client, { from: 'n2', to: 'n1' }));

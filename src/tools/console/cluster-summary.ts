@@ -18,6 +18,7 @@ import {
 import type { ClusterFinding, SurveyedNode } from '../health/index.js';
 import {
   copiedPartOf,
+  headlineOf,
   judgeBackup,
   judgeCluster,
   judgeMajorities,
@@ -164,12 +165,12 @@ export function clusterNews(seen: Seen, words: FormatFinding): ClusterSummary {
   const findings = findingsOf(seen, health, words);
   const problems = findings.filter(({ severity }) => severity === 'problem').map(({ text }) => text);
   const statuses = nodes.flatMap(({ status }) => status ?? []);
-  const { state, sentence } = verdictOf(health, problems);
+  const verdict = verdictOf(health, problems);
   return {
     cluster: map.cluster,
     manager: view?.manager ?? null,
-    health: state,
-    sentence,
+    health: verdict.state,
+    sentence: headlineOf(verdict),
     findings,
     nodes: nodes.map((node) => nodeNews(node, seen, health)),
     shards,

@@ -2,7 +2,7 @@
 
 import type { ShardId } from '../../base/index.js';
 import { type ClusterHealth, isServing, shortfallText } from '../../protocol/health/index.js';
-import type { ClusterView, NodeView } from '../../protocol/wire/index.js';
+import { type ClusterView, isFenced, levelOf, type NodeView } from '../../protocol/wire/index.js';
 import { judgeReportedFreeSpace } from './disks.js';
 import type { ClusterFinding } from './finding.js';
 import { judgePlacement } from './placement.js';
@@ -26,9 +26,23 @@ export function judgeReplicas({ nodes, allShards }: ClusterHealth): readonly Clu
   });
 }
 
+/** Release 0.1 knows no feature levels, so it starts with an empty disk in any cluster. A fenced manager does not hear it. */
+function judgeFirstRelease({ map, nodes }: ClusterHealth): readonly ClusterFinding[] {
+  const outdated = isFenced(map) ? nodes.filter(({ status }) => status?.version.startsWith('0.1.')) : [];
+  return outdated.map(({ id }) => ({
+    type: 'reported',
+    severity: 'problem',
+    text: `${id} speaks feature level 1, the cluster needs ${levelOf(map)}: it gets no data until its kvd is updated`,
+  }));
+}
+
 /** The manager's findings and those of the health model. An under-replicated shard always yields a problem. */
 export function judgeManagedCluster(view: ClusterView, health: ClusterHealth): readonly ClusterFinding[] {
-  const findings = [...judgeCluster(view, shardsWithoutLeader(health)), ...judgeReplicas(health)];
+  const findings = [
+    ...judgeCluster(view, shardsWithoutLeader(health)),
+    ...judgeReplicas(health),
+    ...judgeFirstRelease(health),
+  ];
   const text = shortfallText(health);
   if (text === undefined || findings.some(({ severity }) => severity === 'problem')) return findings;
   return [...findings, { type: 'reported', severity: 'problem', text }];

@@ -52,4 +52,4 @@ export {
   type SurveyedNode,
   survey,
 } from './survey.js';
-export { type Verdict, verdictOf } from './verdict.js';
+export { headlineOf, type Verdict, verdictOf } from './verdict.js';

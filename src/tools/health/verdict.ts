@@ -223,10 +223,14 @@ function replacementSentences(seen: Seen): readonly string[] {
   ];
 }
 
-function healthySentence({ up, shards, health }: Seen): string {
+function healthySentence({ up, shards }: Seen): string {
   const led = shards.length === 1 ? 'the shard has' : `all ${formatCount(shards.length)} shards have`;
-  return `Healthy: ${counted(up.length, 'node')} ${up.length === 1 ? 'is' : 'are'} up, and ${led} a leader. ${capitalized(marginText(health.margin))}.`;
+  return `Healthy: ${counted(up.length, 'node')} ${up.length === 1 ? 'is' : 'are'} up, and ${led} a leader.`;
 }
+
+/** The verdict for people. The healthy `sentence` is a released JSON value, so the margin is added only here. */
+export const headlineOf = ({ state, sentence, margin }: Verdict): string =>
+  state === 'healthy' ? `${sentence} ${capitalized(marginText(margin))}.` : sentence;
 
 /** `problems` are the messages of the problems that are shown with the verdict. With any, the cluster is not healthy. */
 export function verdictOf(health: ClusterHealth, problems: readonly string[] = []): Verdict {

@@ -18,6 +18,7 @@ import {
 import {
   type CredentialFinding,
   fetchConfirmedHealth,
+  headlineOf,
   judgeBackup,
   judgeClock,
   judgeCopies,
@@ -351,7 +352,9 @@ function findingLine({ severity, message }: Finding, colors: Colors): string {
   return `${severity === 'problem' ? colors.red('problem:') : colors.yellow('warning:')} ${message}\n`;
 }
 
-function verdictLine({ state, sentence }: Verdict, colors: Colors): string {
+function verdictLine(verdict: Verdict, colors: Colors): string {
+  const { state } = verdict;
+  const sentence = headlineOf(verdict);
   const color = { healthy: colors.green, degraded: colors.yellow, down: colors.red }[state];
   return `${sentence.replace(/^\w+:/, (word) => color(word))}\n`;
 }

@@ -69,9 +69,10 @@ test('no part of the status contradicts another', async (t) => {
     const checked = await run(client, 'status --check -o json');
     const ready = await run(client, 'node ready');
     const { verdict, healthy, leaderless, nodes } = JSON.parse(checked.text);
-    const { sentence, margin } = verdict;
+    const { margin } = verdict;
+    const [sentence = ''] = text.split('\n');
     const rules = {
-      headline: text.startsWith(`${sentence}\n`) && sentence.toLowerCase().startsWith(verdict.state),
+      headline: sentence.startsWith(verdict.sentence) && sentence.toLowerCase().startsWith(verdict.state),
       check: { 0: 'healthy', 1: 'degraded', 5: 'down' }[checked.code] === verdict.state,
       healthy: healthy === (verdict.state === 'healthy'),
       faultless: healthy || drawn.some((each) => each !== 'ok'),
@@ -82,7 +83,7 @@ test('no part of the status contradicts another', async (t) => {
       down: (verdict.state === 'down') === (margin === -1),
       noMargin: /no margin|one more failure [wc]ould stop/.test(sentence) === (margin === 0),
       survives: /survives? (\w+)/.exec(sentence)?.[1]?.replace('one', '1') === (margin > 0 ? `${margin}` : undefined),
-      ready: ready.code !== 0 || margin === (drawn.length - 1) / 2 || drawn.every((each) => each === 'full'),
+      ready: ready.code !== 0 || margin === (drawn.length - 1) / 2,
     };
     for (const [name, holds] of Object.entries(rules)) if (!holds) throw new Error(`${name}:\n${text}${ready.text}`);
   });

@@ -68,7 +68,7 @@ const leaderless = (name: string, isStrict: boolean, writeQuorum = 2) =>
 test('a cluster is healthy during a move or a split, and without its drained nodes', (t) => {
   t.deepEqual(judge(three), {
     state: 'healthy',
-    sentence: 'Healthy: 3 nodes are up, and all 4 shards have a leader. The cluster survives 1 node failure.',
+    sentence: 'Healthy: 3 nodes are up, and all 4 shards have a leader.',
     margin: 1,
     unavailableShards: [],
     unavailableBuckets: [],

@@ -4,6 +4,8 @@ import { join } from 'node:path';
 import { connect } from 'nats';
 import t from '#tap';
 import { TestCluster } from '../support/cluster.js';
+import { checkSettled } from '../support/settled.js';
+import { until } from '../support/until.js';
 
 t.test('a killed node in this process sends nothing more, and keeps only what it had written', async (t) => {
   const cluster = await TestCluster.create({ inProcess: true, shards: 1 });
@@ -43,3 +45,18 @@ for (const [kind, inProcess] of [
     await t.rejects(cluster.stop(), crash);
   });
 }
+
+t.test('a cluster has not settled while a node lacks the newest map', async (t) => {
+  const cluster = await TestCluster.start({ inProcess: true, shards: 1 });
+  t.teardown(() => cluster.stop());
+  const client = await cluster.client();
+  const mapEpoch = client.mapEpoch.bind(client);
+  client.mapEpoch = async (id) => (id === 'n2' ? 0 : mapEpoch(id));
+  const reason = await until('nothing else is unsettled', () =>
+    checkSettled(client).then(
+      () => 'settled',
+      ({ message }: Error) => message.includes('map') && message,
+    ),
+  );
+  t.equal(reason, "n2 lacks the manager's map");
+});

@@ -9,7 +9,7 @@ const requestTimeoutMs = 2000;
 
 /**
  * Throws, with the reason, unless the feature level has risen as far as it can, no replica is moving, the preferred
- * nodes lead, and the replicas of these nodes have caught up. By default that is all nodes. Use it with `until`.
+ * nodes lead, and the maps and replicas of these nodes have caught up. By default that is all nodes. Use it with `until`.
  */
 export async function checkSettled(client: RingraftClient, nodeIds?: readonly string[]): Promise<true> {
   const view = await fetchView(client, requestTimeoutMs);
@@ -19,6 +19,7 @@ export async function checkSettled(client: RingraftClient, nodeIds?: readonly st
   for (const id of ids) {
     const missing = reasonNotBack(id, health, view);
     if (missing !== undefined) throw new Error(`${id} is not ready: ${JSON.stringify(missing)}`);
+    if ((await client.mapEpoch(id, requestTimeoutMs)) < view.epoch) throw new Error(`${id} lacks the manager's map`);
   }
   if (view.level !== undefined) {
     const { current, highest, heldAt, behind } = view.level;

@@ -3,7 +3,8 @@
  * simulated scenarios.
  */
 import test from '#ava';
-import { ConsistencyLevel, OperationKind } from '../../src/protocol/wire/index.js';
+import { newestFeatureLevel } from '../../src/base/index.js';
+import { ConsistencyLevel, encodeEdit, OperationKind } from '../../src/protocol/wire/index.js';
 import { copiesOf } from './leaderless-buckets.js';
 import { LeaderlessClients } from './leaderless-clients.js';
 import { Ledger } from './leaderless-ledger.js';
@@ -93,6 +94,28 @@ test.serial(
     await s.run(1500);
     await s.wait(Promise.all(reads));
     t.is(reads.length, 40);
+    judge.close();
+  }),
+);
+
+test.serial(
+  'an edit deletes a register that its client had not seen, even if it evicts its own tombstone',
+  scenario({ isLeaderless: true, level: newestFeatureLevel }, async (t, s) => {
+    const [node] = s.nodes as [SimNode];
+    const judge = judgeOf(s);
+    const key = { bucket: 'map', key: 'k' };
+    const { facts } = await askAt(s, node, { ...key, kind: K.Add, field: 'tags', value: 'a' });
+    await askAt(s, node, { ...key, kind: K.Put, field: 'name', value: 'unseen' });
+    // With this member, the map has no space for a tombstone.
+    const member = 'm'.repeat(150);
+    const value = encodeEdit([
+      { kind: K.Add, field: Buffer.from('tags'), values: [Buffer.from(member)] },
+      { kind: K.Delete, field: Buffer.from('name'), values: [] },
+    ]);
+    await askAt(s, node, { ...key, kind: K.Edit, value, context: facts?.context });
+    const { result } = await askAt(s, node, { ...key, kind: K.Get });
+    t.deepEqual(JSON.parse(result.value.toString()), { tags: ['a', member] });
+    await s.wait(judge.read('map', 'k', node));
     judge.close();
   }),
 );

@@ -7,7 +7,7 @@ import type { CoordinatedRequest } from '../../src/node/leaderless/coordinator/c
 import { LargeObjects } from '../../src/node/leaderless/coordinator/large-objects.js';
 import { ReadCoordinator } from '../../src/node/leaderless/coordinator/reads.js';
 import type { CausalContext } from '../../src/node/leaderless/crdt/causal-context.js';
-import type { Change } from '../../src/node/leaderless/crdt/changes.js';
+import { type Change, changed } from '../../src/node/leaderless/crdt/changes.js';
 import { countOf, isCountTombstone } from '../../src/node/leaderless/crdt/counts.js';
 import type { CrdtObject } from '../../src/node/leaderless/crdt/crdt-object.js';
 import { type Entry, EntryKind } from '../../src/node/leaderless/crdt/entry.js';
@@ -61,6 +61,8 @@ type Written = {
   readonly wallMs: number;
   readonly before: CrdtObject;
   readonly after: CrdtObject;
+  /** The entries before the eviction of tombstones. An edit may evict those that it has just written. */
+  readonly unevicted: readonly Entry[];
   readonly clock: NodeClock;
   /** The other dots that the node had seen of the key. */
   readonly seen: VersionVector;
@@ -111,6 +113,13 @@ ReplicaState.prototype.write = function (this: ReplicaState, key, merge, asked, 
   if (isRefusal(written) && written.code === 'TOO_LARGE') judgeExcess(before, change);
   if (isRefusal(written) || written.events.length === 0) return written;
   const [actor, number] = written.events as [number, number];
+  let unevicted = written.object.entries;
+  if (merge === 'map' && change.edits !== undefined) {
+    const own = Reflect.get(this, 'current').call(this, before, upToMs ?? nowMs) as CrdtObject;
+    const unlimited = { ...change, maxBytes: Infinity };
+    const done = changed(own, this.clock.baseNow, merge, unlimited, { actor, number, timeUs }, nowMs);
+    if ('object' in done) unevicted = done.object.entries;
+  }
   onWrite(this, {
     key,
     merge,
@@ -118,6 +127,7 @@ ReplicaState.prototype.write = function (this: ReplicaState, key, merge, asked, 
     wallMs: nowMs,
     before,
     after: written.object,
+    unevicted,
     clock: this.clock,
     seen: this.seenOf(key),
     actor,
@@ -263,11 +273,12 @@ export class Ledger {
   }
 
   private noteDeed(written: Written): void {
-    const { node, key, merge, change, wallMs, before, after, actor, number } = written;
+    const { node, key, merge, change, wallMs, before, after, unevicted, actor, number } = written;
     const isOfChange = ({ field, kind, member }: Entry): boolean =>
       change.edits === undefined ||
       (field === change.field && (kind !== EntryKind.Member || member === change.value.toString('latin1')));
-    const entry = after.entries.find((one) => one.actor === actor && one.number === number && isOfChange(one));
+    const entry = unevicted.find((one) => one.actor === actor && one.number === number && isOfChange(one));
+    const tombstones = [...before.entries, ...unevicted].filter(({ isDeleted }) => isDeleted);
     const deed: Deed = {
       node,
       name: nameOf(key),
@@ -277,7 +288,7 @@ export class Ledger {
       number,
       entry,
       wallMs,
-      evicted: before.entries.filter((one) => one.isDeleted && !hasSuccessor(one, after)).map(({ field }) => field),
+      evicted: tombstones.filter((one) => !hasSuccessor(one, after)).map(({ field }) => field),
       replacedBy: [],
       isForetold: false,
       forgottenBy: new Set(),

@@ -19,10 +19,10 @@ export type Asked = {
   readonly bucket: string;
   readonly key: string;
   readonly kind: OperationKind;
-  readonly value?: string;
+  readonly value?: string | Buffer;
   readonly field?: string;
   readonly isStrict?: boolean;
-  readonly context?: Buffer;
+  readonly context?: Buffer | undefined;
   readonly ttlMs?: number;
 };
 

@@ -144,10 +144,10 @@ export class JetStreamLoad {
     view.judgeListing();
   }
 
-  /** Watches with one consumer, until that is lost or the program drops it. The next call resumes. */
+  /** Watches with one consumer, until that is lost or the program drops it. The next call resumes, if the cluster allows it. */
   private async watch(): Promise<void> {
     const { program, run } = this;
-    if (this.watched?.call.era === undefined)
+    if (this.watched?.call.era === undefined || program.site.withholds('retainedRemovals'))
       this.watched = new JetStreamView(this.newCall('a'), 'watch', program.pick([everyKey, everyKey, ...filters]));
     const view = this.watched;
     const untilMs = program.clock.nowMs() + program.between(100, program.pick([600, 600, 8000]));

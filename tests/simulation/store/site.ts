@@ -156,6 +156,12 @@ export class Site {
     return !supports(this.parts.firstLevel, 'lineage');
   }
 
+  /** A dead node holds the feature level until it is removed from the map, and the cluster refuses newer features meanwhile. */
+  withholds(feature: Parameters<typeof supports>[1]): boolean {
+    const { map, dead } = this.cluster;
+    return !supports(levelOf(map), feature) && map.nodes.some(({ id }) => [...dead].some((node) => node.id === id));
+  }
+
   get mayClocksJump(): boolean {
     return this.hasClockJumped || this.faults.some(({ kind }) => kind === 'clock-jump');
   }

@@ -8,8 +8,7 @@
  *
  * In an ordered bucket it also resumes from the revision of its last event, and `watch-order.ts` checks its events.
  */
-import { pause, supports } from '../../../src/base/index.js';
-import { levelOf } from '../../../src/protocol/wire/index.js';
+import { pause } from '../../../src/base/index.js';
 import { Violation } from '../checks.js';
 import { type Filter, filters } from './keys.js';
 import { expected, type Program } from './program.js';
@@ -56,11 +55,8 @@ export class WatchLoad {
     this.isStopped = true;
   }
 
-  /** A dead node holds the feature level until it is removed from the map, and the cluster refuses a filter meanwhile. */
   get isRefused(): boolean {
-    const { map, dead } = this.program.site.cluster;
-    const isHeld = map.nodes.some(({ id }) => [...dead].some((node) => node.id === id));
-    return this.filter !== undefined && isHeld && !supports(levelOf(map), 'wildcardFilters');
+    return this.filter !== undefined && this.program.site.withholds('wildcardFilters');
   }
 
   /** The number of times that the site has lost its history other than by a forced recovery. */

@@ -238,12 +238,13 @@ t.test('ordered consumers miss nothing while nodes and the nats-server go', asyn
         { title: `${client} fetches`, bucket, values: fetched },
       );
       // A client waits for its whole timeout if a killed node had its request.
-      const openReader = () => until('the consumer is open', () => open(bucket, 'step.*', { timeout: 5000 }));
-      const messages = await (await openReader()).consume({
+      const openReader = (filter: string) =>
+        until('the consumer is open', () => open(bucket, filter, { timeout: 5000 }));
+      const messages = await (await openReader('step.*')).consume({
         ...briefly,
         callback: (message) => void consumed.push(message.string()),
       });
-      const fetching = await openReader();
+      const fetching = await openReader('step.>');
       let isFetching = true;
       // After a failure, this client creates a consumer for every call, and that of a sharded bucket starts over. So a
       // call must have space for all keys, as docs/jetstream-kv.md says.
@@ -253,7 +254,12 @@ t.test('ordered consumers miss nothing while nodes and the nats-server go', asyn
       const loop = (async () => {
         // As with JetStream, the fetch during a failure may throw.
         while (isFetching) {
-          for (const message of await take().catch(() => [])) if (message !== null) fetched.push(message.string());
+          const startedMs = performance.now();
+          for (const message of await take().catch(() => [])) if (message?.data.length) fetched.push(message.string());
+          // A client abandons a request 50 ms after its expiry, and drops a message that is on its way. As with
+          // JetStream, it notices the gap only by the next message.
+          if (performance.now() - startedMs > briefly.expires + 45)
+            await until('another message is stored', () => store.put(bucket, 'step.after.timeout', ''));
         }
       })();
       stops.push(() => {

@@ -151,29 +151,43 @@ test(
   }),
 );
 
-for (const isReplaced of [false, true]) {
-  const outcome = isReplaced
-    ? 'stays out if it was declared replaced, whatever the clocks say'
-    : 'resumes when the other is gone for long';
-  test(
-    `a withdrawn cluster ${outcome}`,
-    clusterScenario(small, async (t, s) => {
-      const old = await oldCluster(s);
-      crash(old.nodes);
-      for (const node of isReplaced ? s.cluster.nodes : []) {
-        node.replaces = [idOf(old)];
-        node.clockFault.wallOffsetMs = -60_000;
-      }
-      await s.begin();
-      start(old.nodes);
-      await s.run(5000);
-      t.deepEqual(serving(old), []);
-      crash(s.cluster.nodes);
-      await s.run(290_000);
-      t.deepEqual(serving(old), []);
-      await s.run(20_000);
-      t.is(serving(old).length, isReplaced ? 0 : 3);
-      crash(old.nodes);
-    }),
-  );
-}
+test(
+  'a withdrawn cluster stays out if it was declared replaced, whatever the clocks say',
+  clusterScenario(small, async (t, s) => {
+    const old = await oldCluster(s);
+    crash(old.nodes);
+    for (const node of s.cluster.nodes) {
+      node.replaces = [idOf(old)];
+      node.clockFault.wallOffsetMs = -60_000;
+    }
+    await s.begin();
+    start(old.nodes);
+    await s.run(5000);
+    t.deepEqual(serving(old), []);
+    crash(s.cluster.nodes);
+    await s.run(310_000);
+    t.deepEqual(serving(old), []);
+    crash(old.nodes);
+  }),
+);
+
+test(
+  'a withdrawn cluster stays out during a long partition, and serves after a restart without the other one',
+  clusterScenario(small, async (t, s) => {
+    const old = await afterLoss(s);
+    start(old.nodes);
+    await s.run(8000);
+    s.isolate(
+      old.nodes.map(({ name }) => name),
+      0,
+    );
+    await s.run(320_000);
+    s.mend();
+    await s.run(10_000);
+    t.deepEqual(serving(old), []);
+    crash([...s.cluster.nodes, ...old.nodes]);
+    start(old.nodes);
+    await s.until(() => serving(old).length === 3, 10_000, 'the old cluster serves');
+    crash(old.nodes);
+  }),
+);

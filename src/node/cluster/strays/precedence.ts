@@ -4,8 +4,8 @@
  * Invariants:
  * 1. A node withdraws only if the other cluster has a majority and its own has none.
  * 2. It resumes when its own cluster has a majority.
- * 3. Otherwise only the younger cluster resumes promptly. So old machines do not take over while their successor
- *    restarts, and cannot keep it from coming back. A wrong clock can reverse the roles.
+ * 3. Otherwise only the younger cluster resumes by itself. So old machines do not take over while their successor
+ *    restarts or is cut off, and cannot keep it from coming back. A wrong clock can reverse the roles.
  * 4. A node never withdraws for a cluster that the operator has declared replaced. That cluster counts as the
  *    older one, and never resumes without a majority.
  */
@@ -71,11 +71,6 @@ export class Precedence {
 
   isYoungerThan(rival: NodeReport): boolean {
     return !this.isReplacedBy(rival) && (this.ownReport().foundedAtMs ?? 0) > (rival.foundedAtMs ?? 0);
-  }
-
-  /** Whether this cluster could serve, and no node of another is left. That one may have been started by mistake. */
-  hasOutlived(rival: NodeReport): boolean {
-    return !this.isReplacedBy(rival) && this.couldElect && this.rivals.length === 0;
   }
 
   /** One node with the flag speaks for its cluster, also after it has stopped. */

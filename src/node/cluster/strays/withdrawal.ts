@@ -14,8 +14,6 @@ import { Precedence, type StrayOptions } from './precedence.js';
 const askNodesEveryMs = 25;
 const maxSilenceMs = 500;
 const askManagersEveryMs = 250;
-/** Longer than the reboot of all machines of the other cluster takes. */
-const maxAbsenceMs = 300_000;
 const logEveryMs = 60_000;
 
 export type WithdrawalParts = {
@@ -98,9 +96,7 @@ class Withdrawal {
     const reason = withdrawalText(this.map, winner);
     onWithdrawn?.(reason);
     this.census.listen(() => this.precedence.ownReport(true));
-    let absentMs = 0;
-    for (let waitedMs = 0; absentMs < maxAbsenceMs && !precedence.mayServeBeside(winner); waitedMs += censusEveryMs) {
-      absentMs = precedence.hasOutlived(winner) ? absentMs + censusEveryMs : 0;
+    for (let waitedMs = 0; !precedence.mayServeBeside(winner); waitedMs += censusEveryMs) {
       if (waitedMs % logEveryMs === 0) logger.error({}, reason);
       census.announce(precedence.ownReport(true));
       census.askManagers();

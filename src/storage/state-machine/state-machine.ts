@@ -211,6 +211,11 @@ export class StateMachine {
     return this.pipeline.pendingBytes;
   }
 
+  /** Bytes written to the engine since the start, counted like `pendingWriteBytes`. */
+  get writtenBytes(): number {
+    return this.pipeline.writtenBytes;
+  }
+
   /** The memory that the value cache uses beyond its nominal size. */
   get cacheOverheadBytes(): number {
     return this.values.overheadBytes;

@@ -41,19 +41,25 @@ export type GroupInboxParts = {
   readonly rollback: RollbackPort;
   /** Whether the shard was split, so that its earliest log entries cover keys that now belong to other shards. */
   readonly wasSplit: (shardId: ShardId) => boolean;
-  readonly store: { readonly pendingWriteBytes: number };
+  readonly store: { readonly pendingWriteBytes: number; readonly writtenBytes: number };
   readonly diskSpace?: { readonly isFull: boolean };
   readonly options: Pick<HostOptions, 'limits'>;
   readonly memory?: MemoryAdmission | undefined;
 };
 
-/** Catching up stays below the limit on pending writes, at which the shards that this node leads refuse writes. */
+/**
+ * Above this share of the limit on pending writes, old entries get `engineShare` of what the engine writes. Alone they
+ * then stay below the limit, at which this node's leaders refuse writes, and client writes below it cannot starve them.
+ */
 const pendingShare = 1 / 2;
+const engineShare = 1 / 2;
 /** The share of the limit on pending writes that one lagging replica may hold as unapplied entries. */
 const unappliedShare = 1 / 4;
 
 export class GroupInbox implements PeersEvents {
   readonly counters = { connectionsLost: 0 };
+  /** The store's `writtenBytes` from which a busy engine takes further old entries. */
+  private dueWrittenBytes = 0;
 
   constructor(private readonly parts: GroupInboxParts) {}
 
@@ -106,10 +112,15 @@ export class GroupInbox implements PeersEvents {
     // Such a replica may apply nothing more, but its shard may need its acknowledgements to replace it or to delete keys.
     if (group.damage !== undefined || diskSpace?.isFull === true) return false;
     const { maxPendingWriteBytes } = options.limits;
-    return (
-      store.pendingWriteBytes > pendingShare * maxPendingWriteBytes ||
-      group.raft.unappliedBytes > unappliedShare * maxPendingWriteBytes
-    );
+    const { pendingWriteBytes, writtenBytes } = store;
+    if (pendingWriteBytes > maxPendingWriteBytes) return true;
+    if (group.raft.unappliedBytes > unappliedShare * maxPendingWriteBytes) return true;
+    const isBusy = pendingWriteBytes > pendingShare * maxPendingWriteBytes;
+    if (isBusy && writtenBytes < this.dueWrittenBytes) return true;
+    // The engine writes in batches, so some unused share is carried over.
+    const fromBytes = isBusy ? Math.max(this.dueWrittenBytes, writtenBytes - maxPendingWriteBytes / 4) : writtenBytes;
+    this.dueWrittenBytes = fromBytes + entries.reduce((bytes, { data }) => bytes + data.length, 0) / engineShare;
+    return false;
   }
 
   /**

@@ -116,6 +116,8 @@ export class WritePipeline {
   private syncs: Sync[] = [];
   private betweenActions: (() => void)[] = [];
   private failure: Error | undefined;
+  /** The total of the pending bytes whose write has ended. */
+  writtenBytes = 0;
   readonly statistics: PipelineStatistics = { batches: 0, mutations: 0 };
 
   constructor(
@@ -390,7 +392,10 @@ export class WritePipeline {
     this.statistics.mutations += batch.size;
     batch.write(isSynced, (cause) => {
       this.writing = false;
-      for (const { pending } of parts) this.writingBytes -= pending.countedBytes;
+      for (const { pending } of parts) {
+        this.writingBytes -= pending.countedBytes;
+        this.writtenBytes += pending.countedBytes;
+      }
       if (cause !== undefined) this.fail(cause, syncs);
       else this.onWritten(parts, syncs);
     });

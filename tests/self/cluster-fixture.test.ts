@@ -55,7 +55,7 @@ t.test('a cluster has not settled while a node lacks the newest map', async (t) 
   const reason = await until('nothing else is unsettled', () =>
     checkSettled(client).then(
       () => 'settled',
-      ({ message }: Error) => message.includes('map') && message,
+      ({ message }: Error) => message.startsWith('n2 lacks') && message,
     ),
   );
   t.equal(reason, "n2 lacks the manager's map");

@@ -76,28 +76,35 @@ test(
   }),
 );
 
-test(
-  'a replica catches up while the writes of another shard keep its engine busy',
-  scenario({ shards: 3, limits: { maxPendingWriteBytes: 300_000, retainedLogBytes: 2_000_000 } }, async (t, s) => {
-    await s.run(2000);
-    const [lagging, busy] = s.shardIds as [ShardId, ShardId];
-    const [node, leader] = [s.leader(busy), s.leader(lagging)];
-    const lag = (): number => s.group(leader, lagging).raft.lastIndex - s.group(node, lagging).raft.lastIndex;
-    node.machine.weather.engineMs = 200;
-    const keys = Array.from({ length: 300 }, (_, at) => s.keyOf(busy, at));
-    let isWriting = true;
-    const write = (count: number): void => {
-      s.client.put(keys[count % keys.length] as string, 'x'.repeat(5000)).catch(() => {});
-      if (isWriting) s.world.at(7, () => write(count + 1));
-    };
-    write(0);
-    await s.run(1500);
-    s.cut([node.id], [leader.id]);
-    await s.fill(10, 8000, 'missed', lagging);
-    await s.run(50);
-    t.true(lag() > 0);
-    s.mend();
-    await s.until(() => lag() === 0, 2000, 'it catches up');
-    isWriting = false;
-  }),
-);
+for (const [load, intervalsMs, missed, maxMs] of [
+  ['another shard', [7], 10, 2000],
+  ['another shard and of its own', [13, 35], 100, 15_000],
+] as const) {
+  test(
+    `a replica catches up while the writes of ${load} keep its engine busy`,
+    scenario({ shards: 3, limits: { maxPendingWriteBytes: 300_000, retainedLogBytes: 20_000_000 } }, async (t, s) => {
+      await s.run(2000);
+      const [lagging, busy] = s.shardIds as [ShardId, ShardId];
+      const [node, leader] = [s.leader(busy), s.leader(lagging)];
+      const lag = (): number => s.group(leader, lagging).raft.lastIndex - s.group(node, lagging).raft.lastIndex;
+      node.machine.weather.engineMs = 200;
+      let isWriting = true;
+      for (const [writer, intervalMs] of intervalsMs.entries()) {
+        const keys = Array.from({ length: 300 }, (_, at) => s.keyOf(writer === 0 ? busy : lagging, at));
+        const write = (count: number): void => {
+          s.client.put(keys[count % keys.length] as string, 'x'.repeat(5000)).catch(() => {});
+          if (isWriting) s.world.at(intervalMs, () => write(count + 1));
+        };
+        write(0);
+      }
+      await s.run(1500);
+      s.cut([node.id], [leader.id]);
+      await s.fill(missed, 8000, 'missed', lagging);
+      await s.run(50);
+      t.true(lag() >= missed);
+      s.mend();
+      await s.until(() => lag() === 0, maxMs, 'it catches up');
+      isWriting = false;
+    }),
+  );
+}

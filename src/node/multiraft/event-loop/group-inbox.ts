@@ -117,8 +117,8 @@ export class GroupInbox implements PeersEvents {
     if (group.raft.unappliedBytes > unappliedShare * maxPendingWriteBytes) return true;
     const isBusy = pendingWriteBytes > pendingShare * maxPendingWriteBytes;
     if (isBusy && writtenBytes < this.dueWrittenBytes) return true;
-    // The engine writes in batches, so some unused share is carried over.
-    const fromBytes = isBusy ? Math.max(this.dueWrittenBytes, writtenBytes - maxPendingWriteBytes / 4) : writtenBytes;
+    // The engine writes in batches, so some unused share is carried over. A debt ends when the engine is not busy.
+    const fromBytes = Math.max(Math.min(this.dueWrittenBytes, writtenBytes), writtenBytes - maxPendingWriteBytes / 4);
     this.dueWrittenBytes = fromBytes + entries.reduce((bytes, { data }) => bytes + data.length, 0) / engineShare;
     return false;
   }

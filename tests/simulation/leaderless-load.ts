@@ -203,11 +203,10 @@ export class LeaderlessLoad {
   private async compareCopies(): Promise<void> {
     for (const name of this.ledger.names) {
       const shard = this.shardOf(name);
-      const states = new Map<string, SimNode>();
-      for (const node of this.replicasOf(shard)) {
-        const object = await this.objectOf(node, shard.id, name);
-        states.set(this.stateOf(object), node);
-      }
+      const objects = new Map<SimNode, CrdtObject>();
+      for (const node of this.replicasOf(shard)) objects.set(node, await this.objectOf(node, shard.id, name));
+      // A value may expire between two reads, so all objects are compared as of the last one.
+      const states = new Map([...objects].map(([node, object]) => [this.stateOf(object), node]));
       if (states.size < 2) continue;
       const all = [...states].map(([state, { id }]) => `${id} ${state}`);
       throw new Violation('convergence', `copies of ${name.slice(1)} differ:\n  ${all.join('\n  ')}`);

@@ -309,8 +309,7 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
       omits,
       accepted,
       send,
-      // These two options apply to the deletions, and a dry run or an unused prefix has none.
-      ignores: (op) => (op === 'deletePrefix' ? ['strict', 'writeQuorum'] : (sharedWithLists[op] ?? [])),
+      ignores: (op) => ignored[op] ?? [],
       ownNames: (op) => ownFlags[commandOf(op).join(' ')] ?? [],
       canSay: (call) => withParts(call).every(canBeTyped) && !hasElseAlone(call),
       // A size may have a fraction, as in 1.5GiB, and so may a duration in seconds.
@@ -324,12 +323,22 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
       omits,
       lacks: { txn: ['timeoutMs'] },
       ownNames: () => ['op', 'key', 'value', 'if', 'then', 'else'],
+      // As in release 0.2, a program may give all parts the same fields. It gets a warning.
+      ignores: (op) => (/^txn\.(when|get|del)$/.test(op) ? ['ttlMs'] : []),
       // As in every release, null stands for an absent field.
       canMistype: (_op, _option, value) => value !== null && isJsonValue(value),
       send: async (call) => outcomeIn(call, await run(call, [], [], jsonOf(call))),
     },
   };
 }
+
+const ignored: typeof sharedWithLists = {
+  ...sharedWithLists,
+  // These two options apply to the deletions, and a dry run or an unused prefix has none.
+  deletePrefix: ['strict', 'writeQuorum'],
+  // `cas` has this flag, and an absent key has no TTL to keep.
+  putIfAbsent: ['keepTtl'],
+};
 
 /** A text without comparisons has no else part. */
 const hasElseAlone = ({ parts = [] }: Call): boolean =>

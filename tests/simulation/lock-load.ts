@@ -120,6 +120,12 @@ export class LockLoad {
     this.scenario.world.fail(new Violation('lease', `that of ${fencing} was renewed in time, and is over`));
   }
 
+  /** Every election restarts the TTL of a crashed holder's lease, so continual faults may block the lock for any time. */
+  async untilRecentlyTaken(): Promise<void> {
+    const { world } = this.scenario;
+    await world.runUntil(this.lastMs + maxBetweenMs + 1, () => world.nowMs - this.lastMs < maxBetweenMs / 3);
+  }
+
   /** Checks that the lock has passed to a new holder recently, even if a holder crashed. */
   judgeProgress(): void {
     const sinceMs = this.scenario.world.nowMs - this.lastMs;
@@ -149,6 +155,7 @@ export async function underFaults(s: Scenario, load: LockLoad, rounds: number): 
     s.mend();
     node.life?.resume();
     node.start();
+    await load.untilRecentlyTaken();
     load.judgeProgress();
   }
   await s.run(5000);

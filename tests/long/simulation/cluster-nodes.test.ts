@@ -228,12 +228,12 @@ test(
   clusterScenario({ founders: 3, shards: 2 }, async (t, s) => {
     await s.begin();
     const server = Reflect.get(s.cluster.manager.cluster as object, 'manager') as object;
-    const manager = Reflect.get(server, 'manager') as { plan(): void };
-    const { plan } = manager;
+    const manager = Reflect.get(server, 'manager') as { step(): Promise<void> };
+    const { step } = manager;
     let steps = 0;
-    manager.plan = () => {
+    manager.step = () => {
       steps++;
-      plan.call(manager);
+      return step.call(manager);
     };
     for (let n = 0; n < 100; n++) {
       // The step that the first command triggers waits for the next command, which wakes the manager again.

@@ -50,8 +50,11 @@ test(
     const workload = s.startWorkload({ thinkMs: 5 });
     await s.run(300);
     await s.ask({ op: 'settings', set: { minShards: 8 } });
-    await s.rest('there are eight shards');
-    await s.run(500);
+    const isSplit = (): boolean => s.map.shards.filter(({ isSplitting }) => !isSplitting).length === 8;
+    await s.until(isSplit, 60_000, 'there are eight shards');
+    await s.run(2000);
+    workload.stop();
+    await s.rest('the replicas are equal');
     t.deepEqual(
       s.map.shards.map(({ arcStart, arcEnd }) => arcEnd - arcStart),
       Array(8).fill(2 ** 29),

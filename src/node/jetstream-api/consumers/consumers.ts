@@ -193,7 +193,13 @@ export class Consumers {
   async order(verb: 'INFO' | 'DELETE' | 'FLOW', rest: string): Promise<object | Refusal> {
     const subject = this.subjectOf(rest);
     if (typeof subject !== 'string') return subject;
-    return (await this.send(subject, verb === 'FLOW' ? `FLOW ${rest}` : verb)) ?? noConsumer;
+    try {
+      return (await this.send(subject, verb === 'FLOW' ? `FLOW ${rest}` : verb)) ?? noConsumer;
+    } catch (error) {
+      if (verb !== 'INFO' || !isRingraftError(error, 'TIMEOUT')) throw error;
+      // A request that crosses the end of its consumer gets no response. Only INFO has the same result when repeated.
+      return (await this.send(subject, verb)) ?? noConsumer;
+    }
   }
 
   /**

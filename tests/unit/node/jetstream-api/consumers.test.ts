@@ -1,6 +1,8 @@
 /** Goal: a node's consumers stay within their limits, and those that make no progress give way to the others. */
 import test from '#ava';
+import { RingraftError } from '../../../../src/base/index.js';
 import { Consumers } from '../../../../src/node/jetstream-api/consumers/consumers.js';
+import { noConsumer } from '../../../../src/node/jetstream-api/errors.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -53,7 +55,7 @@ function start(changes: number, maxBytes: number) {
     };
     return consumers.create(`KV_b.${name}`, config, '$JS.API.', '_INBOX.a');
   };
-  return { clock, heard, live, create };
+  return { clock, heard, live, create, consumers };
 }
 
 test('a node has 4,096 consumers, and ends one without a subscriber before it refuses', async (t) => {
@@ -75,4 +77,17 @@ test('a stalled consumer gives way to one that needs room for its page', async (
   t.deepEqual([heard.get('to.first'), heard.get('to.second'), live.has('first')], [4, undefined, true]);
   await clock.advance(2000);
   t.deepEqual([heard.get('to.second'), live.has('first')], [4, false]);
+});
+
+test('a consumer that ends while INFO is relayed to it is not found, and one on a frozen node times out', async (t) => {
+  const info = async (...outcomes: ('TIMEOUT' | 'UNREACHABLE')[]): Promise<unknown> => {
+    const { clock, consumers } = start(0, 1_000_000);
+    const request = () => Promise.reject(new RingraftError(outcomes.shift() ?? 'UNREACHABLE', 'no response'));
+    Reflect.set(consumers, 'inbox', { request });
+    const answer = consumers.order('INFO', 'KV_b.remote').catch((error: unknown) => error);
+    await clock.advance(1000);
+    return answer;
+  };
+  t.is(await info('TIMEOUT'), noConsumer);
+  t.like(await info('TIMEOUT', 'TIMEOUT'), { code: 'TIMEOUT' });
 });

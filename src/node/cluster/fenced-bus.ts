@@ -157,6 +157,10 @@ export class FencedBus implements Bus {
     return this.bus.isConnected(lane);
   }
 
+  serverOf(lane: Lane): string | undefined {
+    return this.bus.serverOf?.(lane);
+  }
+
   onConnectionChange(listener: Parameters<Bus['onConnectionChange']>[0]): void {
     this.bus.onConnectionChange(listener);
   }

@@ -157,6 +157,10 @@ class NatsBus implements Bus {
     return connection !== undefined && !connection.isClosed && this.closing === undefined;
   }
 
+  serverOf(lane: Lane): string | undefined {
+    return this.lane(lane).server;
+  }
+
   onConnectionChange(listener: (lane: Lane, connected: boolean) => void): void {
     this.connectionListeners.push(listener);
   }

@@ -16,6 +16,8 @@ import { leafVerbs, NatsWriter } from './nats-writer.js';
 /** The fields of the server's `INFO` that Ringraft uses. */
 export type ServerInfo = {
   readonly max_payload: number;
+  /** The same on the client port and the leafnode port. */
+  readonly server_id?: string;
   readonly version?: string;
   readonly headers?: boolean;
   readonly tls_required?: boolean;

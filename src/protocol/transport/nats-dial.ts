@@ -42,6 +42,8 @@ export type DialSettings = {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   readonly isLeaf?: boolean;
+  /** A server with another id is left before the login. */
+  readonly serverId?: string | undefined;
 };
 
 /** Returns the credentials for `CONNECT`. */
@@ -181,7 +183,7 @@ async function handshake(
   connection: NatsConnection,
   server: PooledServer,
   options: NatsOptions,
-  { lane, login, isTlsFirst }: { readonly lane: Lane; readonly login: Login; readonly isTlsFirst: boolean },
+  { lane, serverId, login, isTlsFirst }: DialSettings & { readonly login: Login; readonly isTlsFirst: boolean },
 ): Promise<Refusal | undefined> {
   if (isTlsFirst) {
     const refusal = await ((await connection.connected())
@@ -198,6 +200,8 @@ async function handshake(
       if (refusal !== undefined) return refusal;
     } else if (options.tls !== undefined || server.wantsTls) return unreachable('NATS at PLACES offers no TLS');
   }
+  if (serverId !== undefined && info.server_id !== serverId)
+    return unreachable('another NATS server answers at PLACES');
   let credentials: object;
   try {
     credentials = login(info.nonce);
@@ -286,7 +290,7 @@ async function dialAddresses(
   settings: DialSettings,
   isTlsFirst: boolean,
 ): Promise<Attempt> {
-  const { lane, signal } = settings;
+  const { signal } = settings;
   const login = await loginOf(options, server);
   const wantsTls = options.tls !== undefined || server.wantsTls;
   // A refusal by a server says more than the silence at the name's other addresses.
@@ -298,7 +302,7 @@ async function dialAddresses(
       const connection = new NatsConnection(address, server.port, settings.isLeaf);
       const refusal = await withinTimeout(settings, (end) => {
         end.addEventListener('abort', () => connection.destroy(new DialTimeout('the connection attempt timed out')));
-        return handshake(connection, server, options, { lane, login, isTlsFirst });
+        return handshake(connection, server, options, { ...settings, login, isTlsFirst });
       });
       if (refusal === undefined) return connection;
       connection.destroy();

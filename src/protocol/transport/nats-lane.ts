@@ -42,6 +42,8 @@ type Listener = {
 export type LaneEvents = {
   readonly connectionChanged: (lane: Lane, connected: boolean) => void;
   readonly failed: (lane: Lane, error: RingraftError) => void;
+  /** Called when another connection has replaced an open one: after `moveTo`, or in lame duck mode. */
+  readonly moved?: () => void;
   /** Called when `maxPayloadBytes` changes. */
   readonly limitChanged: () => void;
   /** Present if the lane is a leaf connection. Called when a subject gets its first subscriber or loses its last. */
@@ -50,6 +52,12 @@ export type LaneEvents = {
 
 function unsubscribe(listener: Listener): void {
   for (const { subscription, connection } of listener.on.splice(0)) connection.unsubscribe(subscription);
+}
+
+/** A dial throws if a certificate or key file is missing, as it may be briefly while it is renewed. */
+function ownError(error: unknown): RingraftError {
+  if (isRingraftError(error)) return error;
+  throw error;
 }
 
 const joined = (refusals: ReadonlyMap<PooledServer, Refusal>): RingraftError => {
@@ -95,6 +103,39 @@ export class NatsLane {
     }
   }
 
+  /** The id of the connected server. */
+  get server(): string | undefined {
+    return this.connection?.info?.server_id;
+  }
+
+  /**
+   * Moves a connected lane to the server with this id, if a configured address leads there. Resolves with whether the
+   * lane is there. Each address is tried once, so behind a load balancer a later call may succeed.
+   */
+  async moveTo(serverId: string): Promise<boolean> {
+    const former = this.connection;
+    if (former === undefined || this.server === serverId) return former !== undefined;
+    const found = await this.find(serverId);
+    if (this.connection !== former || this.isDialling || this.isClosed) found?.connection.destroy();
+    else if (found !== undefined) this.take(found.connection, found.server);
+    return this.server === serverId;
+  }
+
+  /** Dials all configured addresses at once, so that a frozen server delays nothing. */
+  private find(serverId: string): Promise<{ connection: NatsConnection; server: PooledServer } | undefined> {
+    return new Promise((resolve, reject) => {
+      let isFound = false;
+      const attempts = this.pool.configured.map(async (server) => {
+        const connection = await this.dial(server, serverId).catch(ownError);
+        if (isRingraftError(connection) || !isConnection(connection)) return;
+        if (isFound) connection.destroy();
+        else resolve({ connection, server });
+        isFound = true;
+      });
+      Promise.all(attempts).then(() => resolve(undefined), reject);
+    });
+  }
+
   get tlsServers(): readonly TlsServer[] {
     return this.usesTls ? this.pool.all : [];
   }
@@ -123,9 +164,9 @@ export class NatsLane {
     return refusals;
   }
 
-  private async dial(server: PooledServer): Promise<Attempt> {
+  private async dial(server: PooledServer, serverId?: string): Promise<Attempt> {
     const { signal } = this.closing;
-    const settings = { lane: this.name, timeoutMs: this.attemptMs, signal, isLeaf: this.isLeaf };
+    const settings = { lane: this.name, timeoutMs: this.attemptMs, signal, isLeaf: this.isLeaf, serverId };
     const attempt = await dialNats(server, this.options, settings);
     if (!isConnection(attempt)) return attempt;
     const isLeaving = attempt.info?.ldm === true;
@@ -149,8 +190,11 @@ export class NatsLane {
     };
     void this.ping(connection);
     void connection.closed.then((error) => this.onEnd(connection, error));
-    if (former !== undefined) void this.leave(former, connection);
-    else this.events.connectionChanged(this.name, true);
+    if (former === undefined) this.events.connectionChanged(this.name, true);
+    else {
+      void this.leave(former, connection);
+      this.events.moved?.();
+    }
   }
 
   /** Closes the former connection without losing messages in either direction. */
@@ -239,11 +283,7 @@ export class NatsLane {
     this.isDialling = true;
     let told = '';
     while (!this.isClosed) {
-      const refusals = await this.dialAll().catch((error: unknown): RingraftError => {
-        // Certificate and key files may be missing briefly while they are renewed.
-        if (isRingraftError(error)) return error;
-        throw error;
-      });
+      const refusals = await this.dialAll().catch(ownError);
       if (refusals === undefined || this.isClosed) break;
       const error = isRingraftError(refusals) ? refusals : joined(refusals);
       const all = isRingraftError(refusals) ? [] : [...refusals.values()];

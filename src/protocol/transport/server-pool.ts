@@ -41,6 +41,10 @@ export class ServerPool {
     return this.servers;
   }
 
+  get configured(): readonly PooledServer[] {
+    return this.servers.filter(({ wasNamed }) => wasNamed);
+  }
+
   get size(): number {
     return this.servers.length;
   }

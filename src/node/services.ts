@@ -17,6 +17,7 @@ import type { Bus, LeafPort } from '../protocol/transport/index.js';
 import { type ServiceOptions, startService, usualLimits, warnOfStreams } from './api/index.js';
 import { startJetStream } from './jetstream-api/index.js';
 import type { Host } from './multiraft/index.js';
+import { fixedReception, type Reception } from './reception/index.js';
 import {
   greatestRevision,
   hasSeen,
@@ -37,7 +38,7 @@ export type ServicePorts = {
   readonly stopping: AbortSignal;
   /** Connects a mirror to its source cluster. */
   readonly connectRemote: MirrorKeeperParts['connect'];
-  /** Called once if the JetStream API is served. Without a leaf connection, the API refuses consumers. */
+  /** Called once. Without a leaf connection, the node is no standby, and the JetStream API refuses consumers. */
   readonly connectLeaf?: () => LeafPort | undefined;
   readonly tracer?: ServiceOptions['tracer'];
 };
@@ -75,7 +76,9 @@ export async function startServices(
   host.transactionClient = client.homeDoor;
   const context = { ...ports, host, client, config };
   const watches = startWatches(context);
-  const { service, jetStream } = startApis(context, watches);
+  const leaf = ports.connectLeaf?.();
+  const reception = fixedReception(ports.bus);
+  const { service, jetStream } = startApis(context, watches, reception, leaf);
   const mirrors = startMirrors(context, watches);
   return {
     client,
@@ -83,6 +86,7 @@ export async function startServices(
     mirrors,
     async stop() {
       await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
+      await leaf?.close();
     },
   };
 }
@@ -123,8 +127,8 @@ function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, hos
 }
 
 /** Starts the NATS API and, if it is configured, the JetStream-compatible API. */
-function startApis(context: Context, watches: Watches) {
-  const { config, bus, clock, logger, host, client, tracer, connectLeaf } = context;
+function startApis(context: Context, watches: Watches, reception: Reception, leaf: LeafPort | undefined) {
+  const { config, bus, clock, logger, host, client, tracer } = context;
   const { cluster, nodeId, version, admission } = config;
   const service = startService(bus, client, {
     prefix: config.subjectPrefix,
@@ -134,6 +138,7 @@ function startApis(context: Context, watches: Watches) {
     clock: host.clusterClock,
     map: () => host.maps.current,
     watches,
+    reception,
     tracer,
     ...admission,
   });
@@ -141,7 +146,6 @@ function startApis(context: Context, watches: Watches) {
   const { responder } = service;
   host.counting.push(service.ranges, responder.refusals, responder);
   const { maxBytes } = admission?.limits ?? usualLimits;
-  const leaf = servesJetStream(config) ? connectLeaf?.() : undefined;
   host.statusSources.push({
     get status() {
       return leaf?.problem === undefined ? {} : { leafProblem: leaf.problem };
@@ -153,6 +157,7 @@ function startApis(context: Context, watches: Watches) {
         isDefault,
         managesBuckets,
         responder,
+        reception,
         logger,
         delivery: { leaf, watches, clock, cluster, maxBytes },
       })

@@ -31,6 +31,7 @@ import {
   queueGroup,
   traceParentIn,
 } from '../../protocol/wire/index.js';
+import { fixedReception, type Reception } from '../reception/index.js';
 import type { Watches } from '../watch/index.js';
 import { Admission, type AdmissionLimits, type Ticket, usualLimits, waitingLimits } from './admission.js';
 import { serveDiscovery } from './discovery.js';
@@ -58,6 +59,7 @@ export type ServiceOptions = {
    * The node's cluster map. Without it, the service issues no tokens for at-most-once requests (`named-requests.ts`).
    */
   readonly map?: () => ClusterMap;
+  readonly reception?: Reception;
   readonly limits?: AdmissionLimits;
   /** The admission limits for long polls. */
   readonly waitingLimits?: AdmissionLimits;
@@ -107,7 +109,7 @@ class KvService implements Service {
     private readonly client: RingraftClient,
     options: ServiceOptions,
   ) {
-    const { prefix, cluster, version, nodeId } = options;
+    const { prefix, cluster, version, nodeId, reception = fixedReception(bus) } = options;
     this.nodeId = nodeId;
     this.tracer = options.tracer;
     this.clock = options.clock ?? systemClock;
@@ -143,8 +145,9 @@ class KvService implements Service {
         served.counter.subject,
         ...(served.endpoint.limitsKeys ? [`${prefix}.${served.endpoint.name}`] : []),
       ];
+      const reach = served.endpoint.readsRange || served.endpoint.waits ? 'every-node' : 'receiver';
       for (const subject of subjects) {
-        this.subscriptions.push(bus.subscribe('client', subject, handle, { queue: queueGroup }));
+        this.subscriptions.push(reception.subscribe(reach, subject, queueGroup, handle));
         if (!served.endpoint.isForOne) continue;
         this.subscriptions.push(bus.subscribe('client', subject, (message) => this.receiveNamed(served, message)));
       }

@@ -17,6 +17,7 @@ import { flowControlRoot, flowControlVerb, jetStreamRoot } from '../../protocol/
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { queueGroup } from '../../protocol/wire/index.js';
 import type { Responder, Ticket } from '../api/index.js';
+import type { Reception } from '../reception/index.js';
 import type { Answer } from './answers.js';
 import { Consumers, type ConsumersParts } from './consumers/consumers.js';
 import { maxPullRequestBytes } from './consumers/pull-request.js';
@@ -31,7 +32,7 @@ export type JetStreamOptions = {
   /** Shared with the NATS API, so that the same admission limits cover both. */
   readonly responder: Responder;
   readonly logger: Logger;
-  /** The service closes the leaf connection when it stops. */
+  readonly reception?: Reception;
   readonly delivery: Pick<ConsumersParts, 'leaf' | 'watches' | 'clock' | 'cluster' | 'maxBytes'>;
 };
 

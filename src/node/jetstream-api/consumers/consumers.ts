@@ -278,12 +278,11 @@ export class Consumers {
 
   /** Ends all consumers, so that their clients continue on other nodes. Call it once no request is in flight. */
   async stop(): Promise<void> {
-    const { clock, leaf } = this.parts;
+    const { clock } = this.parts;
     const isListing = (): boolean => this.all.some((consumer) => consumer.isListing);
     for (let waitedMs = 0; isListing() && waitedMs < finishMs; waitedMs += pollMs) await pause(clock, pollMs);
     for (const consumer of this.all) consumer.end('lost');
     this.inbox.close();
-    await leaf?.close();
   }
 }
 

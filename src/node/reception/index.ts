@@ -1,0 +1,1 @@
+export { fixedReception, type Reach, type Reception } from './reception.js';

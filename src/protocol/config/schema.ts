@@ -166,7 +166,7 @@ const shape = z.strictObject({
     .array(z.string().min(1))
     .min(1)
     .exactOptional()
-    .describe('URLs of the leafnode ports of NATS, through which keys, watch and history reach JetStream clients'),
+    .describe('URLs of the leafnode ports of NATS, for standby subscriptions and for JetStream consumers'),
   shards: z.int().min(1).max(4096).default(16).describe('Number of shards at bootstrap; splits add more'),
   replication: z.literal([1, 3, 5]).default(3).describe('Replicas of every shard'),
   nodes: z.array(node).min(1),
@@ -262,8 +262,8 @@ function checkBounds({ buckets }: Shape, issue: Issue): void {
 /** Checks the constraints that span several fields. */
 function crossCheck(config: Shape, issue: Issue): void {
   const { raft: times, nodes, buckets, replication } = config;
-  for (const name of ['jetstreamLeafServers', 'jetstreamManagesBuckets'] as const) {
-    if (config[name] && !servesJetStream(config)) issue('needs jetstreamDomain or jetstreamDefault', [name]);
+  if (config.jetstreamManagesBuckets && !servesJetStream(config)) {
+    issue('needs jetstreamDomain or jetstreamDefault', ['jetstreamManagesBuckets']);
   }
   if (replication > nodes.length) {
     issue(`${replication} replicas need as many nodes, there are ${nodes.length}`, ['replication']);

@@ -146,6 +146,10 @@ export const featureLevels = {
   largeMaps: 15,
   /** The subjects between nodes contain the cluster id, and founding nodes agree on that id before they start. */
   scopedSubjects: 16,
+  /** The cluster map can name one node that leads every data shard, and its successor. */
+  packedLeaders: 16,
+  /** Nodes may leave requests to a single receiver. */
+  receivers: 16,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

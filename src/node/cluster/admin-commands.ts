@@ -17,11 +17,13 @@ import {
   allShards,
   type ClusterMap,
   type ClusterSettings,
+  leadersSettings,
   levelOf,
   type ManagerRequest,
   type MapNode,
   type MapShard,
   maxShardCount,
+  receiversSettings,
   type ShardReport,
   splittingShards,
 } from '../../protocol/wire/index.js';
@@ -256,6 +258,8 @@ const settingChecks: Readonly<Record<keyof ClusterSettings, (value: unknown) => 
   level: positive(0),
   minShards: (value) => positive(0)(value) && (value as number) <= maxShardCount,
   autoSplit: (value) => typeof value === 'boolean',
+  leaders: (value) => leadersSettings.some((word) => word === value),
+  receivers: (value) => receiversSettings.some((word) => word === value),
 };
 
 export function settings(map: ClusterMap, set: Partial<ClusterSettings>): ChangeDraft | undefined {

@@ -30,6 +30,7 @@ export function applyChange(map: ClusterMap, change: MapChange): ClusterMap {
     ...(change.level === undefined ? {} : { level: change.level }),
     ...(splitsLate ? { lateSplitEpoch: change.epoch } : {}),
     ...(lineage === undefined ? {} : { lineage }),
+    ...(change.leadership === undefined ? {} : { leadership: change.leadership }),
     ...(change.recovery === undefined ? {} : { recovery: change.recovery }),
     ...(change.branchMark === undefined
       ? {}

@@ -7,8 +7,10 @@ import {
   bucketNameWords,
   bucketSettingList,
   hasSettingType,
+  leadersSettings,
   maxLargeValueBytes,
   type RequestedBucketSettings,
+  receiversSettings,
   whyNotOrdered,
 } from '../wire/index.js';
 import { servesJetStream } from './jetstream.js';
@@ -123,6 +125,18 @@ const management = z
       .default(33_554_432)
       .describe('Maximum rate at which one node sends snapshots'),
     leaderZones: z.array(token).default([]).describe('Preferred zones for leaders, in order of preference'),
+    leaders: z
+      .enum(leadersSettings)
+      .exactOptional()
+      .meta({ default: 'auto' })
+      .describe(
+        'Whether one node leads every shard (packed) or all nodes lead (spread); auto packs until that node is saturated',
+      ),
+    receivers: z
+      .enum(receiversSettings)
+      .exactOptional()
+      .meta({ default: 'auto' })
+      .describe('Whether one node receives requests where that is possible (auto), or every node does (all)'),
     rebalance: z.boolean().default(true).describe('Whether replicas are moved to improve balance'),
   })
   .prefault({})

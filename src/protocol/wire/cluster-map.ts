@@ -69,6 +69,21 @@ export const movesOfShard = ({ leaving, adding = 0 }: MapShard): number => leavi
 /** Whether the shard's leader has yet to report its replicas in place. */
 export const isMoving = (shard: MapShard): boolean => movesOfShard(shard) > 0;
 
+export const leadersSettings = ['auto', 'packed', 'spread'] as const;
+export type LeadersSetting = (typeof leadersSettings)[number];
+export const receiversSettings = ['auto', 'all'] as const;
+
+/** Where the manager has decided that the data shards are led. */
+export type Leadership =
+  | { readonly mode: 'packed'; readonly node: NodeId; readonly successor?: NodeId }
+  /**
+   * `setting`: `leaders` is `spread`. `replicas`: no healthy node has a replica of every shard. `zones`: no such node
+   * is where `leaderZones` and `leaderRegions` want leaders.
+   */
+  | { readonly mode: 'spread'; readonly reason: 'setting' | 'replicas' | 'zones' }
+  /** The leading node was saturated when the cluster served `operationsPerSecond`. */
+  | { readonly mode: 'spread'; readonly reason: 'load'; readonly operationsPerSecond: number };
+
 /** The settings that can change while the cluster runs. */
 export type ClusterSettings = {
   /** A node that is unreachable for this long is replaced. */
@@ -96,6 +111,10 @@ export type ClusterSettings = {
   readonly minShards?: number;
   /** Whether shards that stay hot or large are split automatically. Absent: false. */
   readonly autoSplit?: boolean;
+  /** Whether one node leads every data shard. `auto`: while it can carry the load. Absent: `spread`. */
+  readonly leaders?: LeadersSetting;
+  /** `all`: every node receives requests, even where one receiver is possible. Absent: `auto`. */
+  readonly receivers?: (typeof receiversSettings)[number];
 };
 
 /**
@@ -152,6 +171,8 @@ export type ClusterMap = {
    * never starts with this data again.
    */
   readonly supersededBy?: number;
+  /** Absent: leaders have always been spread. From feature level 16. */
+  readonly leadership?: Leadership;
   readonly settings: ClusterSettings;
 };
 
@@ -237,6 +258,7 @@ export type ChangeKind =
   | 'splitBegan'
   | 'splitDone'
   | 'leadersSpread'
+  | 'leadersPacked'
   | 'settingsChanged'
   | 'levelRaised'
   | 'bucketCreated'
@@ -260,6 +282,7 @@ export type MapChange = {
   /** The changed shards. The system shard has id 0. */
   readonly shards?: readonly MapShard[];
   readonly settings?: ClusterSettings;
+  readonly leadership?: Leadership;
   readonly level?: number;
   readonly buckets?: readonly MapBucket[];
   /** The identities of the cluster and of the buckets that had none. From feature level 15. */

@@ -24,6 +24,7 @@ export * from './key-change.js';
 export * from './key-filters.js';
 export * from './key-pages.js';
 export * from './last-backup.js';
+export * from './leadership.js';
 export * from './leaf-ports.js';
 export * from './leases.js';
 export * from './lineage.js';

@@ -2,7 +2,7 @@
 import { closest, formatDuration, RingraftError } from '../../../base/index.js';
 import { formatSize, parseCount, parseDuration, parseSize, parseSwitch, parseZone } from '../../../base/text/index.js';
 import { configJsonSchema } from '../../../protocol/config/index.js';
-import type { ClusterSettings } from '../../../protocol/wire/index.js';
+import { type ClusterSettings, leadersSettings, receiversSettings } from '../../../protocol/wire/index.js';
 
 type Setting<Value> = {
   /** The name on the command line. The field name in the cluster map is accepted too. */
@@ -13,6 +13,12 @@ type Setting<Value> = {
 };
 
 type Settings = { readonly [Key in keyof ClusterSettings]-?: Setting<Required<ClusterSettings>[Key]> };
+
+function parseWord<Word extends string>(text: string, name: string, words: readonly Word[]): Word {
+  const word = words.find((each) => each === text);
+  if (word !== undefined) return word;
+  throw new RingraftError('BAD_REQUEST', `${name} must be one of ${words.join(', ')}, not ${JSON.stringify(text)}`);
+}
 
 const settings: Settings = {
   downAfterMs: {
@@ -70,6 +76,18 @@ const settings: Settings = {
       if (['1', '3', '5'].includes(text)) return Number(text);
       throw new RingraftError('BAD_REQUEST', `replication is 1, 3 or 5, not ${JSON.stringify(text)}`);
     },
+    format: String,
+  },
+  leaders: {
+    name: 'leaders',
+    meaning: 'packed: one node leads every shard; spread: all nodes lead; auto: packed until that node is saturated',
+    parse: (text) => parseWord(text, 'leaders', leadersSettings),
+    format: String,
+  },
+  receivers: {
+    name: 'receivers',
+    meaning: 'auto: one node receives requests where that is possible; all: every node does',
+    parse: (text) => parseWord(text, 'receivers', receiversSettings),
     format: String,
   },
   leadersByLoad: {

@@ -10,9 +10,11 @@ export type ScenarioService = {
 };
 
 /** Starts the services of a running node, and returns its own client. */
-export async function serve(s: Pick<ClusterScenario, 'wait'>, { id, services }: SimNode) {
+export async function serve(s: Pick<ClusterScenario, 'wait' | 'world'>, { id, services }: SimNode) {
   const started = services && (await s.wait(services.start()));
   if (started === undefined) throw new Error(`${id} is not running`);
+  // The other servers must learn of the subscriptions.
+  await s.wait(s.world.sleep(1));
   return started.client;
 }
 

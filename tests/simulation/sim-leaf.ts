@@ -3,12 +3,16 @@
  * subscribers late, as a real one does.
  */
 import type { Timer } from '../../src/base/index.js';
-import type { LeafPort, PublishOptions } from '../../src/protocol/transport/index.js';
+import type { BusMessage, BusSubscription, LeafPort, PublishOptions } from '../../src/protocol/transport/index.js';
 import type { Endpoint, Network } from './network.js';
 
 const announceEveryMs = 20;
 /** No consumer waits this long for a subscriber. */
 const forgetAfterMs = 6000;
+/** The time to connect to another server and to pass the self-test there. */
+const moveMs = 30;
+
+type Standby = { readonly join: () => BusSubscription; current: BusSubscription };
 
 export class SimLeaf implements LeafPort {
   onChange: LeafPort['onChange'] = () => {};
@@ -16,11 +20,16 @@ export class SimLeaf implements LeafPort {
   private readonly interest = new Map<string, { hasSubscriber: boolean; sinceMs: number }>();
   private timer: Timer | undefined;
   private isClosed = false;
+  private readonly standbys = new Set<Standby>();
+  /** The process at whose server the standbys subscribe. */
+  private server: string;
+  private followed: string | undefined;
 
   constructor(
     private readonly network: Network,
     private readonly endpoint: Endpoint,
   ) {
+    this.server = endpoint.name;
     endpoint.onConnectionChange((lane) => {
       if (lane === 'client') this.onChange(undefined);
     });
@@ -67,9 +76,46 @@ export class SimLeaf implements LeafPort {
     return true;
   }
 
+  subscribe(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription {
+    const member = { owner: this.endpoint, pattern: subject.split('.'), handler, queue, weight: 1, isStandby: true };
+    const join = () => this.network.subscribe({ ...member, lane: 'client', server: this.server });
+    const standby = { join, current: join() };
+    this.standbys.add(standby);
+    return {
+      unsubscribe: () => {
+        this.standbys.delete(standby);
+        standby.current.unsubscribe();
+      },
+      drain: () => {
+        this.standbys.delete(standby);
+        return standby.current.drain();
+      },
+    };
+  }
+
+  follow(server: string): void {
+    if (this.network.knowsRemoteStandbys || server === this.followed) return;
+    this.followed = server;
+    this.endpoint.life.clock.after(moveMs, () => {
+      this.server = server;
+      for (const standby of this.standbys) {
+        void standby.current.drain();
+        standby.current = standby.join();
+      }
+    });
+  }
+
+  standsBehind(server: string): boolean {
+    const { network, endpoint } = this;
+    if (this.problem !== undefined || !network.isReachable(this.server, endpoint.name)) return false;
+    return network.knowsRemoteStandbys || server === this.server;
+  }
+
   async flush(): Promise<void> {}
 
   async close(): Promise<void> {
     this.isClosed = true;
+    for (const { current } of this.standbys) current.unsubscribe();
+    this.standbys.clear();
   }
 }

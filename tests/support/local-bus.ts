@@ -1,15 +1,24 @@
 /**
  * An in-process bus. Every message takes `latencyMs` on the test's clock, and a filter may drop any of them. A request
- * to a subject without subscribers gets "no responders", as in NATS.
+ * to a subject without subscribers gets "no responders", as in NATS. Nothing is random: in a queue group, the oldest
+ * member with the highest weight gets every message.
  */
 import { type Clock, emptyBytes, RingraftError } from '../../src/base/index.js';
-import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/protocol/transport/index.js';
+import type {
+  Bus,
+  BusMessage,
+  BusSubscription,
+  Lane,
+  PublishOptions,
+  SubscribeOptions,
+} from '../../src/protocol/transport/index.js';
 import { matches } from './subjects.js';
 
 type Listener = {
   readonly pattern: readonly string[];
   readonly handler: (message: BusMessage) => void;
   readonly queue: string | undefined;
+  readonly weight: number;
 };
 
 /** What is published, before it is delivered. */
@@ -43,9 +52,9 @@ export class LocalBus implements Bus {
     _lane: Lane,
     subject: string,
     handler: (message: BusMessage) => void,
-    options: { readonly queue?: string } = {},
+    options: SubscribeOptions = {},
   ): BusSubscription {
-    const listener = { pattern: subject.split('.'), handler, queue: options.queue };
+    const listener = { pattern: subject.split('.'), handler, queue: options.queue, weight: options.weight ?? 1 };
     this.listeners.add(listener);
     const unsubscribe = (): void => void this.listeners.delete(listener);
     const { refusals } = this;
@@ -56,6 +65,11 @@ export class LocalBus implements Bus {
       unsubscribe,
       drain: async () => unsubscribe(),
     };
+  }
+
+  /** Like `LeafPort.subscribe`. */
+  subscribeAsStandby(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription {
+    return this.subscribe('client', subject, handler, { queue, weight: 0 });
   }
 
   publish(_lane: Lane, subject: string, payload: Buffer, options: PublishOptions = {}): void {
@@ -76,7 +90,7 @@ export class LocalBus implements Bus {
       return;
     }
     const queues = new Set<string>();
-    for (const { handler, queue } of found) {
+    for (const { handler, queue } of found.sort((one, other) => other.weight - one.weight)) {
       if (queue !== undefined && queues.has(queue)) continue;
       if (queue !== undefined) queues.add(queue);
       handler({ subject, payload, replyTo, headers, noResponders: false });

@@ -8,7 +8,14 @@
  * 3. Soon after that it leaves the plain subjects, except for those that clients use. It never goes back.
  */
 import type { Clock, Timer } from '../../base/index.js';
-import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../protocol/transport/index.js';
+import type {
+  Bus,
+  BusMessage,
+  BusSubscription,
+  Lane,
+  PublishOptions,
+  SubscribeOptions,
+} from '../../protocol/transport/index.js';
 import { type ClusterMap, clusterIdOf, isFenced, scopedSubject } from '../../protocol/wire/index.js';
 
 /** How long plain messages are still accepted, because the peers switch a moment later. */
@@ -24,7 +31,7 @@ type Listener = {
   readonly subject: string;
   readonly kind: string;
   readonly handler: (message: BusMessage) => void;
-  readonly options: { readonly queue?: string } | undefined;
+  readonly options: SubscribeOptions | undefined;
   plain?: BusSubscription | undefined;
   scoped?: BusSubscription;
 };

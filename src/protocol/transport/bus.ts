@@ -41,6 +41,13 @@ export type BusSubscription = {
   drain(): Promise<void>;
 };
 
+export type SubscribeOptions = {
+  /** Each message goes to one member of the queue group. Groups of one name are merged over all matching subjects. */
+  readonly queue?: string;
+  /** The subscription counts as this many members of its queue group. The server pays for each with every message. */
+  readonly weight?: number;
+};
+
 /** The HTTP-style status line of the headers. JetStream clients use it to recognize a response without a value. */
 export type MessageStatus = { readonly code: number; readonly description: string };
 
@@ -76,7 +83,7 @@ export type Bus = {
     lane: Lane,
     subject: string,
     handler: (message: BusMessage) => void,
-    options?: { readonly queue?: string },
+    options?: SubscribeOptions,
   ): BusSubscription;
   /**
    * Sends immediately, or drops the message if the lane is not connected, since a stale message later would be worse

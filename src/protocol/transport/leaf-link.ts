@@ -10,13 +10,13 @@
  * 2. The link is usable only after a test message has arrived under another subject on the current connection.
  */
 import { emptyBytes, parseNatsAddress, pauseUnlessAborted, systemClock } from '../../base/index.js';
-import type { Bus, PublishOptions } from './bus.js';
+import type { Bus, BusMessage, BusSubscription, PublishOptions } from './bus.js';
 import { portAdvice } from './leaf-advice.js';
 import type { NatsConnection } from './nats-connection.js';
 import { NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 
-/** The interface of a leaf connection to the JetStream consumers. */
+/** The interface of a leaf connection to the JetStream consumers and to standbys. */
 export type LeafPort = {
   /** Why nothing can be delivered now. Undefined if the link is usable. */
   readonly problem: string | undefined;
@@ -29,6 +29,15 @@ export type LeafPort = {
    * client connection has arrived there. Returns false, and sends nothing, if the message exceeds the server's limit.
    */
   publish(subject: string, payload: Buffer, options: PublishOptions): boolean;
+  /**
+   * Joins a queue group as a standby, which gets a message only if no client connection is in the group. While the
+   * subscription has a `refusal`, it gets nothing.
+   */
+  subscribe(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription;
+  /** Moves the standby subscriptions to the best configured server behind `server`, a result of `Bus.serverOf`. */
+  follow(server: string): void;
+  /** Whether standby subscriptions work now, and get no client's message while the group has a member at `server`. */
+  standsBehind(server: string): boolean;
   /** Resolves when the server has read everything sent so far, or the connection has ended. */
   flush(): Promise<unknown>;
   close(): Promise<void>;
@@ -111,6 +120,16 @@ export class LeafLink implements LeafPort {
 
   publish(subject: string, payload: Buffer, options: PublishOptions): boolean {
     return (this.lane.connection as NatsConnection).publish(subject, payload, payload.length, options);
+  }
+
+  subscribe(): BusSubscription {
+    return { unsubscribe: () => {}, drain: async () => {} };
+  }
+
+  follow(): void {}
+
+  standsBehind(): boolean {
+    return false;
   }
 
   async flush(): Promise<unknown> {

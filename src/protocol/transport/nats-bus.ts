@@ -9,11 +9,11 @@
  */
 import { randomBytes } from 'node:crypto';
 import { lowest, RingraftError, warnOnce, whyNotNatsAddress } from '../../base/index.js';
-import { isInternalSubject } from '../wire/index.js';
-import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions, TlsServer } from './bus.js';
+import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions, SubscribeOptions, TlsServer } from './bus.js';
 import { NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 import { wrongNatsOption } from './nats-options.js';
+import { weighted, withoutInternalReply } from './subscriptions.js';
 
 /**
  * For this long after switching to a server with a lower size limit, a message sized for the former limit is dropped
@@ -110,13 +110,14 @@ class NatsBus implements Bus {
     lane: Lane,
     subject: string,
     handler: (message: BusMessage) => void,
-    options: { readonly queue?: string } = {},
+    options: SubscribeOptions = {},
   ): BusSubscription {
     checkSubject(subject);
-    return this.lane(lane).subscribe(subject, options.queue, (message) => {
+    const receive = (message: BusMessage): void => {
       this.onPayload?.(message.payload.length);
-      handler(isInternalSubject(message.replyTo) ? { ...message, replyTo: undefined } : message);
-    });
+      handler(withoutInternalReply(message));
+    };
+    return weighted(options, () => this.lane(lane).subscribe(subject, options.queue, receive));
   }
 
   publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {

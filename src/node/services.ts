@@ -47,7 +47,7 @@ export type ServicesConfig = Pick<ClusterConfig, 'cluster' | 'subjectPrefix'> &
   Partial<Pick<ClusterConfig, 'jetstreamDomain' | 'jetstreamDefault' | 'jetstreamManagesBuckets'>> & {
     readonly nodeId: NodeId;
     readonly version: string;
-    readonly admission?: Pick<ServiceOptions, 'limits' | 'waitingLimits'>;
+    readonly admission?: Pick<ServiceOptions, 'limits' | 'waitingLimits' | 'maxQueuedBytes'>;
     readonly watchCache?: Pick<WatchesParts, 'recentBytes'>;
     readonly ownClient?: { readonly timeoutMs: number };
   };
@@ -140,6 +140,7 @@ function startApis(context: Context, watches: Watches, reception: Reception, lea
     watches,
     reception,
     tracer,
+    logger,
     ...admission,
   });
   const { jetstreamDomain: domain, jetstreamDefault: isDefault, jetstreamManagesBuckets: managesBuckets } = config;

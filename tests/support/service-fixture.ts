@@ -13,10 +13,12 @@ export type ServiceFixture = Fixture & {
 export type Asked = { readonly body: string; readonly headers: Record<string, string>; readonly message: BusMessage };
 
 type ServiceFixtureOptions = FixtureOptions &
-  Pick<ServiceOptions, 'limits' | 'tracer'> & { readonly onWatch?: (question: WatchQuery) => void };
+  Pick<ServiceOptions, 'limits' | 'maxQueuedBytes' | 'logger' | 'tracer'> & {
+    readonly onWatch?: (question: WatchQuery) => void;
+  };
 
 export async function startServiceFixture(options: ServiceFixtureOptions = {}): Promise<ServiceFixture> {
-  const { limits, tracer, onWatch, ...fixtureOptions } = options;
+  const { limits, maxQueuedBytes, logger, tracer, onWatch, ...fixtureOptions } = options;
   const fixture = await startFixture(fixtureOptions);
   const { bus, client, clock } = fixture;
   const identity = { prefix: 'kv', cluster: 'test', version: '1.2.3', nodeId: nodeId('n1') };
@@ -33,6 +35,8 @@ export async function startServiceFixture(options: ServiceFixtureOptions = {}): 
     clock,
     tracer,
     ...(limits === undefined ? {} : { limits }),
+    ...(maxQueuedBytes !== undefined && { maxQueuedBytes }),
+    ...(logger && { logger }),
   });
   const ask: ServiceFixture['ask'] = async (subject, body = '', headers) => {
     const payload =

@@ -1,105 +1,305 @@
 /**
- * Admission control: limits the requests that a node has in flight. A request over the limit gets BUSY at once, so that
- * it neither queues behind work that its clients may have abandoned nor fills the memory.
+ * Admission control for one kind of request. A window of requests is in progress, and further ones wait in a queue that
+ * is limited in bytes and, under overload, in age.
+ *
+ * Invariants:
+ * 1. A submitted request is either started or refused, once. It is not started after its own timeout.
+ * 2. The requests of a flow start in arrival order (`FairQueue`).
+ * 3. A client with no waiting request passes the queue through a small reserve, so neither another client's burst nor
+ *    its requests to a shard that is down delay it.
+ * 4. There is no timer while no request waits and there is no overload.
  */
-import { RingraftError } from '../../base/index.js';
+import { type Clock, RingraftError, type Timer } from '../../base/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import { FairQueue } from './fair-queue.js';
+import { maxTimeoutMs } from './options.js';
+import { OverloadDetector, targetWaitMs } from './overload-detector.js';
+import { type Handler, QueuedRequest, queuedBytesOf } from './queued-request.js';
 
 export type AdmissionLimits = {
-  /** Counted in single-key requests. A batch or transaction weighs more, according to its number of operations. */
+  /**
+   * The largest window, counted in single-key requests. A batch or transaction weighs more, according to its number of
+   * operations.
+   */
   readonly maxRequests: number;
-  /** The total body size of the requests in flight. */
+  /** The window at the start of a burst. It defaults to `maxRequests`. */
+  readonly minRequests?: number;
+  /** The total body size of the requests in progress. */
   readonly maxBytes: number;
 };
 
-/**
- * About as many requests as a node serves in a fraction of a second, even before JIT warm-up. Beyond that, a prompt
- * refusal is better than a wait.
- */
-export const usualLimits: AdmissionLimits = { maxRequests: 1024, maxBytes: 64 * 1024 * 1024 };
+export const usualLimits: AdmissionLimits = { minRequests: 1024, maxRequests: 3072, maxBytes: 64 * 1024 * 1024 };
 
 /** The separate limits for long polls. */
 export const waitingLimits: AdmissionLimits = { maxRequests: 20_000, maxBytes: 64 * 1024 * 1024 };
 
+export const defaultMaxQueuedBytes = 128 * 1024 * 1024;
+
+/** The memory of the waiting requests, which all queues of a node share. */
+export class QueueBudget {
+  requests = 0;
+  bytes = 0;
+  timeouts = 0;
+  /** When the node began to stop. */
+  stoppingSinceMs = Number.POSITIVE_INFINITY;
+
+  constructor(readonly maxBytes: number) {}
+}
+
+export type RequestHandler = Handler<Ticket>;
+
+export const expiredInQueue = new RingraftError(
+  'TIMEOUT',
+  'the timeout passed while the request was queued on this node; raise it, or send fewer requests at once',
+);
+
+const tickMs = 100;
+/** The window shrinks while even the quickest request takes longer, since its requests then only wait for each other. */
+const maxQuickMs = 400;
+const maxOverloadWaitMs = 2 * targetWaitMs;
+/** A stopping node then refuses what still waits. Its supervisor would soon kill it, and those requests would vanish. */
+const maxStoppingMs = 8000;
+/** Refusing a whole queue at once would block the event loop. */
+const maxRefusalsPerTick = 4096;
+const flowOverheadBytes = 160;
+
+/** The weight in progress in the window, or in the reserve. */
+type Pool = { load: number };
+
 /** One admitted request. */
 export class Ticket {
-  private weight = 1;
+  weight = 1;
 
   constructor(
     private readonly admission: Admission,
-    private readonly bytes: number,
+    readonly pool: Pool,
+    readonly bytes: number,
+    /** Set only for a request that has waited, so that the others read no clock. */
+    readonly dequeuedMs: number | undefined,
   ) {}
 
-  /**
-   * Sets the request's weight once it has been parsed. Throws BUSY if that exceeds the limit, unless no other request
-   * is in flight.
-   */
+  /** Sets the request's weight once it has been parsed. It may exceed the window, which then admits no other. */
   grow(weight: number): void {
-    this.admission.weigh(this.weight, weight);
+    this.pool.load += weight - this.weight;
     this.weight = weight;
   }
 
   /** Lowers the weight of a request that is partly answered. */
   shrink(weight: number): void {
-    this.admission.release(this.weight - weight);
+    this.admission.release(this, this.weight - weight, 0);
     this.weight = weight;
   }
 
   /** Must be called once, when the response is ready. */
   leave(): void {
-    this.admission.leave(this.weight, this.bytes);
+    this.admission.release(this, this.weight, this.bytes);
   }
 }
 
+/** A client is identified by its reply subject without the last token. */
+const flowOf = ({ isOrdered }: RequestHandler, { replyTo }: BusMessage): string =>
+  isOrdered === true || replyTo === undefined ? '' : replyTo.slice(0, replyTo.lastIndexOf('.') + 1);
+
 export class Admission {
-  private requests = 0;
+  private readonly queue = new FairQueue<QueuedRequest<Ticket>>();
+  private readonly window: Pool = { load: 0 };
+  private readonly reserve: Pool = { load: 0 };
+  private readonly minWindowSize: number;
+  private windowSize: number;
   private bytes = 0;
+  private detector = new OverloadDetector();
+  private timer: Timer | undefined;
+  private ticks = 0;
+  private isStartDeferred = false;
+  /** The shortest time in progress of the requests that have ended since the last tick. */
+  private quickestMs: number | undefined;
+  /** No waiting request expires before this time. */
+  private nextExpiryMs = Number.POSITIVE_INFINITY;
+  private refused = 0;
+  private dropped = 0;
+  /** Created once, because a stack trace costs more than the rest of a refusal. */
+  private readonly errors: Readonly<Record<'full' | 'overloaded', RingraftError>>;
 
-  constructor(private readonly limits: AdmissionLimits) {}
+  /** `name` is the plural that errors use, such as "scans". */
+  constructor(
+    private readonly clock: Clock,
+    name: string,
+    private readonly limits: AdmissionLimits,
+    private readonly budget: QueueBudget,
+  ) {
+    this.minWindowSize = Math.min(limits.minRequests ?? limits.maxRequests, limits.maxRequests);
+    this.windowSize = this.minWindowSize;
+    this.errors = {
+      full: new RingraftError('BUSY', `too many ${name} are waiting on this node; send fewer at once`),
+      overloaded: new RingraftError('BUSY', `${name} arrive faster than this node completes them; retry later`),
+    };
+  }
 
-  /** The weight of the requests in flight. */
+  /** The weight of the requests in progress. */
   get load(): number {
-    return this.requests;
+    return this.window.load + this.reserve.load;
   }
 
-  /** Admits the request or throws BUSY. A request of any size is admitted if no other is in flight. */
-  enter(bytes: number): Ticket {
-    const ticket = this.tryEnter(bytes);
-    if (ticket !== undefined) return ticket;
-    if (this.hasTooManyRequests) throw this.busy();
-    throw new RingraftError('BUSY', `requests of ${this.bytes} bytes are under way on this node`);
+  /** `waiting` is a gauge. `refused` counts BUSY, and `dropped` TIMEOUT. */
+  get figures(): Readonly<Record<'waiting' | 'refused' | 'dropped', number>> {
+    return { waiting: this.queue.length, refused: this.refused, dropped: this.dropped };
   }
 
-  /** Like `enter`, but returns undefined instead of throwing. */
-  tryEnter(bytes: number): Ticket | undefined {
-    if (this.hasTooManyRequests || (this.bytes + bytes > this.limits.maxBytes && this.bytes > 0)) return undefined;
-    this.requests++;
+  /** Starts, queues or refuses the request. The handler may be called before this returns. */
+  submit(handler: RequestHandler, message: BusMessage): void {
+    const bytes = message.payload.length;
+    const { queue } = this;
+    if (queue.length === 0 && this.window.load < this.windowSize && this.fits(bytes)) {
+      handler.start(message, this.enter(this.window, bytes, undefined), 0);
+      return;
+    }
+    const flow = flowOf(handler, message);
+    const ahead = queue.lengthOf(flow);
+    if (ahead === 0 && this.mayPass(bytes)) handler.start(message, this.enter(this.reserve, bytes, undefined), 0);
+    else this.enqueue(handler, message, flow, ahead);
+  }
+
+  /** A request of any size is admitted if no other has a body. */
+  private fits(bytes: number): boolean {
+    return this.bytes + bytes <= this.limits.maxBytes || this.bytes === 0;
+  }
+
+  /** A passing request leaves the bytes that the next waiting one needs, which could otherwise wait forever. */
+  private mayPass(bytes: number): boolean {
+    const next = this.queue.peek();
+    if (next === undefined || this.reserve.load + 1 > this.minWindowSize / 4) return false;
+    return bytes === 0 || this.fits(bytes + next.payloadBytes);
+  }
+
+  private enter(pool: Pool, bytes: number, dequeuedMs: number | undefined): Ticket {
+    pool.load++;
     this.bytes += bytes;
-    return new Ticket(this, bytes);
+    return new Ticket(this, pool, bytes, dequeuedMs);
   }
 
-  private get hasTooManyRequests(): boolean {
-    return this.requests + 1 > this.limits.maxRequests && this.requests > 0;
+  private enqueue(handler: RequestHandler, message: BusMessage, flow: string, ahead: number): void {
+    const { budget, clock } = this;
+    const bytes = queuedBytesOf(message) + (ahead === 0 ? flowOverheadBytes : 0);
+    if (this.timer !== undefined) this.detector.interval.arrived++;
+    const isFull = budget.bytes + bytes > budget.maxBytes;
+    if (isFull || this.wouldWaitTooLong(ahead)) {
+      this.refuse(handler, message, isFull ? this.errors.full : this.errors.overloaded, 0);
+      return;
+    }
+    const nowMs = clock.nowMs();
+    const timeoutMs = handler.timeoutOf?.(message) ?? maxTimeoutMs;
+    this.queue.push(flow, new QueuedRequest(handler, message, bytes, nowMs, timeoutMs));
+    this.nextExpiryMs = Math.min(this.nextExpiryMs, nowMs + timeoutMs);
+    budget.requests++;
+    budget.bytes += bytes;
+    this.timer ??= clock.after(tickMs, this.tick);
+  }
+
+  /** Under overload, a flow may hold its share of the requests that start within the target wait. */
+  private wouldWaitTooLong(ahead: number): boolean {
+    const { isOverloaded, drainRate } = this.detector;
+    return isOverloaded && (ahead + 1) * this.queue.flowCount > Math.max(drainRate, this.minWindowSize / 4);
+  }
+
+  private refuse(handler: RequestHandler, message: BusMessage, error: RingraftError, waitedMs: number): void {
+    this.detector.interval.refused++;
+    if (error === expiredInQueue) {
+      this.dropped++;
+      this.budget.timeouts++;
+    } else this.refused++;
+    handler.refuse(message, error, waitedMs);
   }
 
   /** Called only by `Ticket`. */
-  weigh(before: number, weight: number): void {
-    const others = this.requests - before;
-    if (others + weight > this.limits.maxRequests && others > 0) throw this.busy();
-    this.requests = others + weight;
-  }
-
-  /** Called only by `Ticket`. */
-  release(weight: number): void {
-    this.requests -= weight;
-  }
-
-  /** Called only by `Ticket`. */
-  leave(weight: number, bytes: number): void {
-    this.requests -= weight;
+  release({ pool, dequeuedMs }: Ticket, weight: number, bytes: number): void {
+    pool.load -= weight;
     this.bytes -= bytes;
+    if (this.queue.length === 0) {
+      if (this.window.load === 0) this.windowSize = this.minWindowSize;
+      return;
+    }
+    if (pool === this.window) this.detector.interval.completedWeight += weight;
+    if (dequeuedMs !== undefined) {
+      const tookMs = this.clock.nowMs() - dequeuedMs;
+      this.quickestMs = Math.min(tookMs, this.quickestMs ?? tookMs);
+    }
+    this.startSoon();
   }
 
-  private busy(): RingraftError {
-    return new RingraftError('BUSY', `${this.requests} requests are under way on this node`);
+  /** Requests that end without I/O would otherwise drain the whole queue in one turn of the event loop. */
+  private startSoon(): void {
+    if (this.isStartDeferred) return;
+    this.isStartDeferred = true;
+    this.clock.defer(this.startWaiting);
+  }
+
+  private readonly startWaiting = (): void => {
+    this.isStartDeferred = false;
+    for (let left = this.minWindowSize; this.window.load < this.windowSize; left--) {
+      const request = this.queue.peek();
+      if (request === undefined || !this.fits(request.payloadBytes)) break;
+      if (left === 0) {
+        this.startSoon();
+        break;
+      }
+      this.queue.shift();
+      this.dispatch(request, undefined);
+    }
+    if (this.queue.length > 0 || this.detector.isOverloaded) return;
+    this.timer?.cancel();
+    this.timer = undefined;
+    this.ticks = 0;
+    this.quickestMs = undefined;
+    this.detector = new OverloadDetector();
+  };
+
+  /** Starts a request that has left the queue, unless it has expired or there is a `refusal`. */
+  private dispatch(request: QueuedRequest<Ticket>, refusal: RingraftError | undefined): void {
+    const { handler, arrivedMs } = request;
+    const nowMs = this.clock.nowMs();
+    this.budget.requests--;
+    this.budget.bytes -= request.queuedBytes;
+    const error = request.isExpired(nowMs) ? expiredInQueue : refusal;
+    if (error !== undefined) {
+      this.refuse(handler, request.message(), error, nowMs - arrivedMs);
+      return;
+    }
+    this.detector.interval.started++;
+    handler.start(request.message(), this.enter(this.window, request.payloadBytes, nowMs), nowMs - arrivedMs);
+  }
+
+  /** Intervals are counted in ticks, so that a pause of the whole process does not look like overload. */
+  private readonly tick = (): void => {
+    const nowMs = this.clock.nowMs();
+    this.timer = this.clock.after(tickMs, this.tick);
+    let longestWaitMs = 0;
+    for (const { arrivedMs } of this.queue.heads()) longestWaitMs = Math.max(longestWaitMs, nowMs - arrivedMs);
+    if (++this.ticks % (targetWaitMs / tickMs) === 0) this.detector.endInterval(longestWaitMs);
+    const usualWaitMs = this.detector.isOverloaded ? maxOverloadWaitMs : maxTimeoutMs;
+    const maxWaitMs = nowMs - this.budget.stoppingSinceMs >= maxStoppingMs ? 0 : usualWaitMs;
+    if (longestWaitMs > maxWaitMs || nowMs >= this.nextExpiryMs) this.shed(nowMs, maxWaitMs);
+    if (this.queue.length > 0) this.resizeWindow();
+    this.startSoon();
+  };
+
+  private shed(nowMs: number, maxWaitMs: number): void {
+    let nextExpiryMs = Number.POSITIVE_INFINITY;
+    const late = this.queue.remove((request) => {
+      nextExpiryMs = Math.min(nextExpiryMs, request.arrivedMs + request.timeoutMs);
+      return request.isExpired(nowMs) || nowMs - request.arrivedMs > maxWaitMs;
+    }, maxRefusalsPerTick);
+    this.nextExpiryMs = late.length === maxRefusalsPerTick ? nowMs : nextExpiryMs;
+    for (const request of late) this.dispatch(request, this.errors.overloaded);
+  }
+
+  /**
+   * A small window keeps the requests of a slow node within their timeouts. A large one is needed while requests wait
+   * for a distant region, or for a shard that is down.
+   */
+  private resizeWindow(): void {
+    const { quickestMs = 0, minWindowSize, windowSize } = this;
+    this.quickestMs = undefined;
+    const size = quickestMs > maxQuickMs ? windowSize / 2 : windowSize + minWindowSize / 8;
+    this.windowSize = Math.max(minWindowSize, Math.min(this.limits.maxRequests, Math.ceil(size)));
   }
 }

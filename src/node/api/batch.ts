@@ -174,6 +174,8 @@ class BatchRun {
 
   private settle(at: number, outcome: Outcome): void {
     const item = this.items[at] as Item | RingraftError;
+    if (isRingraftError(outcome) && (isRingraftError(item) || !item.operation.isRead))
+      this.serving.onLostWrite?.(outcome);
     if (tellsOldValue(item)) this.freeBytes += this.reservedBytes;
     const valueBytes = isRingraftError(outcome) ? 0 : valueBytesOf(outcome);
     const whole = valueBytes - shortFormBytes > this.freeBytes ? undefined : this.encode(outcome);

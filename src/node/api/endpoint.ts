@@ -23,6 +23,8 @@ export type Serving = {
   readonly ranges: RangeReads;
   /** Counts an operation of a streamed batch in the statistics of its own endpoint, which a malformed one lacks. */
   readonly count: (endpoint: string | undefined, tookMs: number, error: RingraftError | undefined) => void;
+  /** Set for a request without a reply subject. A batch reports its failed writes here. */
+  readonly onLostWrite?: ((error: RingraftError) => void) | undefined;
 };
 
 /** Sends a small response that is not the last one. `weight` is what remains of the request's weight. */

@@ -27,13 +27,16 @@ export function prepareFind(fields: Fields, bucket: string, form: Form): Work {
   const run = (serving: Serving): Promise<Answer> => {
     const { ranges } = serving;
     const { timeoutMs } = options;
-    if (counts)
-      return ranges.count(timeoutMs, (turn) => count(serving, asked, { ...options, [timeLeft]: turn.leftMs }));
+    if (counts) return ranges.count((turn) => count(serving, asked, { ...options, [timeLeft]: turn.leftMs }));
     if (rankOf === undefined) return ranges.page(timeoutMs, (turn) => find(serving, turn, asked, options));
-    return ranges.count(timeoutMs, (turn) => rank(serving, asked, rankOf, { ...options, [timeLeft]: turn.leftMs }));
+    return ranges.count((turn) => rank(serving, asked, rankOf, { ...options, [timeLeft]: turn.leftMs }));
   };
   return { weight: 1, run };
 }
+
+/** Whether a find asks for a count or a rank, and so reads every match. */
+export const isCountingFind = (fields: Fields): boolean =>
+  fields.boolean('count') === true || fields.bytes('rank') !== undefined;
 
 type FindTarget = { readonly bucket: string; readonly form: Form; readonly where: Where };
 

@@ -1,4 +1,12 @@
-export { type Ticket, usualLimits, waitingLimits } from './admission.js';
+export {
+  type Admission,
+  defaultMaxQueuedBytes,
+  type RequestHandler,
+  type Ticket,
+  usualLimits,
+  waitingLimits,
+} from './admission.js';
+export { forbiddenReplyReason } from './lost-writes.js';
 export { Responder } from './responder.js';
 export { type Service, type ServiceOptions, startService } from './service.js';
 export type { EndpointStatistics } from './statistics.js';

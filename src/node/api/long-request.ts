@@ -15,6 +15,7 @@ export type Served = { readonly endpoint: Endpoint; readonly counter: EndpointCo
 /** The data needed to respond to any request. */
 export type Received = {
   readonly served: Served;
+  readonly subject: string;
   readonly replyTo: string | undefined;
   readonly form: Form;
   readonly beganMs: number;

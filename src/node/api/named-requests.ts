@@ -65,7 +65,10 @@ export class NamedRequests {
     }
     // A copy with an outdated pass is dropped without a response. A refusal would be untrue, because an earlier copy
     // may have been executed.
-    if (process !== this.process || Number(generation) < this.generation - 1) return;
+    if (process !== this.process || Number(generation) < this.generation - 1) {
+      if (message.replyTo === undefined) refuse(message, `the pass in header ${onceHeader} has expired`);
+      return;
+    }
     const isFirst = this.take(receipt);
     bus.publish('client', receipt, Buffer.from(this.pass));
     if (isFirst) execute({ ...message, headers });
@@ -84,7 +87,8 @@ export class NamedRequests {
     return true;
   }
 
-  private relay(node: NodeId, { subject, payload, replyTo, headers }: BusMessage): void {
+  private relay(node: NodeId, message: BusMessage): void {
+    const { subject, payload, replyTo, headers } = message;
     const { bus, cluster } = this.parts;
     const options = { headers: { ...headers, [subjectHeader]: subject }, ...(replyTo !== undefined && { replyTo }) };
     try {
@@ -92,6 +96,7 @@ export class NamedRequests {
     } catch (error) {
       // A copy that is too large to relay counts as lost. Another copy may reach the named node directly.
       if (!isRingraftError(error)) throw error;
+      if (replyTo === undefined) this.parts.refuse(message, error.message);
     }
   }
 }

@@ -43,7 +43,12 @@ export class PlainRequests {
   constructor(private readonly parts: PlainRequestsParts) {}
 
   /** Starts the request and returns true, or returns false without any effect if it is not a plain request. */
-  begin(served: Served, { subject, payload, replyTo, headers, hasBadHeaders }: BusMessage): boolean {
+  begin(
+    served: Served,
+    { subject, payload, replyTo, headers, hasBadHeaders }: BusMessage,
+    ticket: Ticket,
+    beganMs: number,
+  ): boolean {
     const { name } = served.endpoint;
     if (headers !== undefined || hasBadHeaders === true) return false;
     if (name !== 'put' && !((name === 'get' || name === 'del') && payload.length === 0)) return false;
@@ -52,12 +57,9 @@ export class PlainRequests {
     if (dotAt < 0) return false;
     const key = subject.slice(dotAt + 1);
     if (unfitForSubject(key) !== undefined) return false;
-    const { client, clock, responder, settle } = this.parts;
-    const ticket = responder.admission.tryEnter(payload.length);
-    if (ticket === undefined) return false;
-
+    const { client, settle } = this.parts;
     const bucket = subject.slice(bucketAt, dotAt);
-    const received: Received = { served, replyTo, form: 'raw', beganMs: clock.nowMs() };
+    const received: Received = { served, replyTo, form: 'raw', beganMs, subject };
     const fail = (error: unknown): Promise<void> => settle(received, ticket, Promise.reject(error));
     if (name === 'get') void client.lookUp(bucket, key).then((found) => this.onGet(received, ticket, found), fail);
     else if (name === 'put')

@@ -1,10 +1,10 @@
 /**
  * Admission control for the scans, finds and counts of the NATS API. They have their own slots, so that a burst of them
- * does not cause single-key operations to be refused. Counts have a separate queue, because a count keeps its slot
+ * does not delay single-key operations. Counts have a separate queue, because a count keeps its slot
  * until it has seen every key.
  */
-import { type Clock, defaultWorkLimits, type WorkLimits, WorkQueue } from '../../base/index.js';
-import { Admission, type AdmissionLimits } from './admission.js';
+import type { Clock } from '../../base/index.js';
+import { Admission, type AdmissionLimits, type QueueBudget } from './admission.js';
 import { maxTimeoutMs } from './options.js';
 
 export const maxRunningCounts = 4;
@@ -17,7 +17,7 @@ const minRunningPages = 24;
 /** The default timeout of a scan or find. */
 const usualTimeoutMs = 5000;
 /**
- * The time limit of a page that can be resumed, from the request's arrival. It is short because a node cannot detect
+ * The time limit of a page that can be resumed, from the request's admission. It is short because a node cannot detect
  * that a client has disconnected.
  */
 export const maxPageMs = 2000;
@@ -37,20 +37,18 @@ export type RangeTurn = {
 type Read<T> = (turn: RangeTurn) => Promise<T>;
 
 export class RangeReads {
-  /** Limits the bytes of the running and waiting requests. The queues limit their number. */
-  readonly admission: Admission;
-  private readonly pages: WorkQueue;
-  private readonly counts: WorkQueue;
+  readonly pages: Admission;
+  readonly counts: Admission;
 
   constructor(
     private readonly clock: Clock,
     private readonly limits: AdmissionLimits,
+    queued: QueueBudget,
   ) {
-    const running = (maxRunning: number): WorkLimits => ({ ...defaultWorkLimits, maxRunning });
+    const maxBytes = limits.maxBytes / 8;
     const pages = Math.min(maxRunningPages, Math.max(minRunningPages, Math.floor(limits.maxBytes / bytesPerPage)));
-    this.admission = new Admission({ maxRequests: Number.POSITIVE_INFINITY, maxBytes: limits.maxBytes / 4 });
-    this.pages = new WorkQueue(clock, 'scans', running(pages));
-    this.counts = new WorkQueue(clock, 'counts', running(maxRunningCounts));
+    this.pages = new Admission(clock, 'scans', { maxRequests: pages, maxBytes }, queued);
+    this.counts = new Admission(clock, 'counts', { maxRequests: maxRunningCounts, maxBytes }, queued);
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -63,21 +61,20 @@ export class RangeReads {
   }
 
   page<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
-    return this.inTurn(this.pages, timeoutMs ?? usualTimeoutMs, read);
+    return read(this.turnOf(timeoutMs ?? usualTimeoutMs));
   }
 
   /** A count cannot be resumed, so its timeout applies to the wait for a slot and to each page, not to the whole count. */
-  count<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
-    return this.inTurn(this.counts, timeoutMs ?? maxTimeoutMs, read, maxTimeoutMs);
+  count<T>(read: Read<T>): Promise<T> {
+    return read(this.turnOf(maxTimeoutMs));
   }
 
-  private inTurn<T>(queue: WorkQueue, timeoutMs: number, read: Read<T>, maxRunMs = timeoutMs): Promise<T> {
-    const arrivedMs = this.clock.nowMs();
-    const turn: RangeTurn = {
-      leftMs: () => arrivedMs + maxRunMs - this.clock.nowMs(),
-      pageLeftMs: () => arrivedMs + Math.min(timeoutMs, maxPageMs) - this.clock.nowMs(),
-      shareBytes: () => this.limits.maxBytes / 2 / Math.max(1, this.pages.figures.running),
+  private turnOf(maxRunMs: number): RangeTurn {
+    const beganMs = this.clock.nowMs();
+    return {
+      leftMs: () => beganMs + maxRunMs - this.clock.nowMs(),
+      pageLeftMs: () => beganMs + Math.min(maxRunMs, maxPageMs) - this.clock.nowMs(),
+      shareBytes: () => this.limits.maxBytes / 2 / Math.max(1, this.pages.load),
     };
-    return queue.run(arrivedMs + timeoutMs, () => read(turn));
   }
 }

@@ -2,12 +2,14 @@
  * Turns a request in any of the three forms into `Fields`. The raw form has the key in the subject, a raw body and
  * headers. The other two have the bucket in the subject and a JSON or protobuf body.
  */
-import { emptyBytes, repeatedField } from '../../base/index.js';
+import { emptyBytes, isRingraftError, repeatedField } from '../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../protocol/transport/index.js';
 import { contentTypeHeader, scopeMark } from '../../protocol/wire/index.js';
 import type { Endpoint } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { JsonBody } from './json-body.js';
+import type { Served } from './long-request.js';
+import { timeoutOf } from './options.js';
 import { ProtobufBody } from './protobuf-body.js';
 import { RawRequest } from './raw-request.js';
 import type { Form } from './response.js';
@@ -39,6 +41,27 @@ export function prefixOf(endpoint: Endpoint, { bucket, key }: Target, { subject 
   if (key === undefined || endpoint.limitsKeys !== true) return emptyBytes;
   return bucket === scopeMark ? Buffer.from(key) : prefixInSubject(key, subject);
 }
+
+/** Reads fields before admission. Returns undefined for an invalid request, which is refused once it is admitted. */
+export function peek<T>(
+  { endpoint, subjectRoot }: Served,
+  message: BusMessage,
+  read: (fields: Fields) => T,
+): T | undefined {
+  const target = targetOf(message.subject, subjectRoot);
+  try {
+    return read(fieldsOf(endpoint, target, formOf(endpoint, target, message), message));
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return undefined;
+  }
+}
+
+/** The timeout that a request states. Without headers, only a JSON body can have one. */
+export const statedTimeoutOf = (served: Served, message: BusMessage): number | undefined =>
+  message.headers === undefined && !message.payload.includes('timeoutMs')
+    ? undefined
+    : peek(served, message, timeoutOf);
 
 /** Throws BAD_REQUEST. */
 export function fieldsOf(endpoint: Endpoint, target: Target, form: Form, message: BusMessage): Fields {

@@ -2,7 +2,7 @@
  * Admission control and response sending, shared by the NATS API and the JetStream API of a node. A flood of requests
  * on either one is held to the same limits.
  */
-import { afterEffect, type Clock, RingraftError } from '../../base/index.js';
+import { afterEffect, type Clock, type Logger, RingraftError } from '../../base/index.js';
 import {
   type Bus,
   holding,
@@ -12,7 +12,8 @@ import {
   type PublishOptions,
 } from '../../protocol/transport/index.js';
 import { announcementRoot, responseNeedsWords } from '../../protocol/wire/index.js';
-import { Admission, type AdmissionLimits, usualLimits } from './admission.js';
+import { Admission, type AdmissionLimits, defaultMaxQueuedBytes, QueueBudget, usualLimits } from './admission.js';
+import { LostWrites } from './lost-writes.js';
 import { RefusalCounts } from './refusal-counts.js';
 import { type Answer, headerBytes } from './response.js';
 
@@ -21,27 +22,58 @@ export type ResponderOptions = {
   readonly prefix: string;
   readonly clock: Clock;
   readonly limits: AdmissionLimits | undefined;
+  readonly maxQueuedBytes?: number | undefined;
+  readonly logger?: Logger | undefined;
 };
+
+/** The first window for requests that take several round trips each. */
+const minCostlyRequests = 128;
 
 const tooMuchWaits = new RingraftError('BUSY', 'too much waits to be sent from this node');
 
 export class Responder {
+  /** For single-key requests and batches. */
   readonly admission: Admission;
+  /** A late renewal ends its lease, so renewals wait behind no other request. */
+  readonly renewals: Admission;
+  readonly transactions: Admission;
+  /** For the JetStream requests that describe or manage streams and consumers. */
+  readonly streamCalls: Admission;
+  readonly queued: QueueBudget;
+  readonly lostWrites: LostWrites;
   readonly refusals = new RefusalCounts();
   private readonly largeAnswers: LargeResponses;
   private readonly ownSubjects: readonly string[];
 
   constructor(
     private readonly bus: Bus,
-    { prefix, clock, limits = usualLimits }: ResponderOptions,
+    { prefix, clock, logger, limits = usualLimits, maxQueuedBytes = defaultMaxQueuedBytes }: ResponderOptions,
   ) {
-    this.admission = new Admission(limits);
+    const smallBodies = { ...limits, maxBytes: limits.maxBytes / 16 };
+    const costly = { minRequests: minCostlyRequests };
+    this.queued = new QueueBudget(maxQueuedBytes);
+    this.admission = new Admission(clock, 'requests', limits, this.queued);
+    this.renewals = new Admission(clock, 'renewals', smallBodies, this.queued);
+    this.transactions = new Admission(
+      clock,
+      'transactions',
+      { ...limits, ...costly, maxBytes: limits.maxBytes / 2 },
+      this.queued,
+    );
+    this.streamCalls = new Admission(clock, 'stream requests', { ...smallBodies, ...costly }, this.queued);
+    this.lostWrites = new LostWrites(clock, logger);
     this.largeAnswers = new LargeResponses(bus, clock, undefined, holding(limits.maxBytes));
     this.ownSubjects = [`${prefix}.`, `${announcementRoot(prefix)}.`, '_kv.', '$'];
   }
 
   get counters(): Readonly<Record<string, number>> {
-    return { apiInflightRequests: this.admission.load };
+    return {
+      apiInflightRequests: this.admission.load + this.renewals.load + this.transactions.load + this.streamCalls.load,
+      apiQueuedRequests: this.queued.requests,
+      apiQueuedBytes: this.queued.bytes,
+      apiQueueTimeouts: this.queued.timeouts,
+      apiLostWrites: this.lostWrites.total,
+    };
   }
 
   /**

@@ -6,7 +6,7 @@
  * 1. Every request with an allowed reply subject gets exactly one response, whatever its content. If it names a node
  *    (`Kv-Node`), only that node responds. The copies of a named request count as one request (named-requests.ts).
  *    A streamed batch may get further responses before its last one.
- * 2. A write without a reply subject is still executed. A read without one is ignored.
+ * 2. A write without a reply subject is still executed, and its failure is counted and logged. A read without one is ignored.
  * 3. No response goes to one of the cluster's own subjects: a client that may not publish there must not make a node do
  *    so.
  * 4. Every response fits into a message. Untrusted input is never quoted at length.
@@ -15,6 +15,7 @@ import {
   append,
   type Clock,
   isRingraftError,
+  type Logger,
   type NodeId,
   RingraftError,
   supports,
@@ -33,18 +34,29 @@ import {
 } from '../../protocol/wire/index.js';
 import { fixedReception, type Reception } from '../reception/index.js';
 import type { Watches } from '../watch/index.js';
-import { Admission, type AdmissionLimits, type Ticket, usualLimits, waitingLimits } from './admission.js';
+import {
+  Admission,
+  type AdmissionLimits,
+  QueueBudget,
+  type RequestHandler,
+  type Ticket,
+  usualLimits,
+  waitingLimits,
+} from './admission.js';
 import { serveDiscovery } from './discovery.js';
 import type { Endpoint, SendEarly, Serving } from './endpoint.js';
 import { endpoints } from './endpoints.js';
+import { isCountingFind } from './find.js';
 import { Keepalives } from './keepalives.js';
 import { LongRequest, type Received, type Served } from './long-request.js';
+import { forbiddenReplyReason } from './lost-writes.js';
 import { NamedRequests } from './named-requests.js';
 import { PlainRequests } from './plain-requests.js';
+import { afterWaiting } from './queue-time.js';
 import { RangeReads } from './range-reads.js';
-import { fieldsOf, formOf, prefixOf, type Target, targetOf } from './request.js';
+import { fieldsOf, formOf, peek, prefixOf, statedTimeoutOf, type Target, targetOf } from './request.js';
 import { Responder } from './responder.js';
-import { type Answer, errorAnswer, errorText, type Form } from './response.js';
+import { type Answer, errorAnswer, errorText } from './response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
 
@@ -61,6 +73,9 @@ export type ServiceOptions = {
   readonly map?: () => ClusterMap;
   readonly reception?: Reception;
   readonly limits?: AdmissionLimits;
+  /** The memory of the requests that wait for admission. */
+  readonly maxQueuedBytes?: number;
+  readonly logger?: Logger;
   /** The admission limits for long polls. */
   readonly waitingLimits?: AdmissionLimits;
   readonly watches: Pick<Watches, 'ask' | 'stop' | 'shardCount'>;
@@ -83,13 +98,16 @@ export function startService(bus: Bus, client: RingraftClient, options: ServiceO
   return new KvService(bus, client, options);
 }
 
+/** An endpoint, with its handler for admission control. */
+type Route = Served & RequestHandler;
+
 const narrowestForm = 'the form with the key in the subject needs the least room';
 
 class KvService implements Service {
   private readonly clock: Clock;
   private readonly nodeId: NodeId;
   private readonly tracer: Tracer | undefined;
-  private readonly served: readonly Served[];
+  private readonly served: readonly Route[];
   private readonly counters: ReadonlyMap<string, EndpointCounter>;
   readonly responder: Responder;
   readonly ranges: RangeReads;
@@ -100,6 +118,7 @@ class KvService implements Service {
   private readonly named: NamedRequests;
   private readonly plain: PlainRequests;
   private readonly subscriptions: BusSubscription[] = [];
+  /** Includes the requests that wait for admission. */
   private inFlight = 0;
   private stopping: Promise<void> | undefined;
   private onIdle: () => void = () => {};
@@ -113,19 +132,24 @@ class KvService implements Service {
     this.nodeId = nodeId;
     this.tracer = options.tracer;
     this.clock = options.clock ?? systemClock;
-    this.responder = new Responder(bus, { prefix, clock: this.clock, limits: options.limits });
+    this.responder = new Responder(bus, { ...options, clock: this.clock, limits: options.limits });
     this.plain = new PlainRequests({
       ...{ client, clock: this.clock, responder: this.responder, settle: this.onSettled },
       finish: (received, error) => this.finish(received, error),
     });
-    this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits);
-    this.longPolls = new Admission(options.waitingLimits ?? waitingLimits);
+    this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits, this.responder.queued);
+    // A long poll keeps its slot for minutes, so there is no queue to wait in.
+    this.longPolls = new Admission(this.clock, 'watches', options.waitingLimits ?? waitingLimits, new QueueBudget(0));
     this.watches = options.watches;
     this.beats = new Keepalives(bus, this.clock, nodeId, (subject) => this.responder.mayAnswer(subject));
     this.served = endpoints.map((endpoint) => {
       const subjectRoot = `${prefix}.${endpoint.name}.`;
       const queue = endpoint.isForOne ? '' : queueGroup;
-      return { endpoint, subjectRoot, counter: new EndpointCounter(endpoint.name, `${subjectRoot}>`, queue) };
+      return this.routeOf({
+        endpoint,
+        subjectRoot,
+        counter: new EndpointCounter(endpoint.name, `${subjectRoot}>`, queue),
+      });
     });
     this.counters = new Map(this.served.map(({ endpoint, counter }) => [endpoint.name, counter]));
     this.named = new NamedRequests({
@@ -164,28 +188,41 @@ class KvService implements Service {
     append(this.subscriptions, discovery);
   }
 
+  private routeOf(served: Served): Route {
+    return {
+      ...served,
+      timeoutOf: (message) => statedTimeoutOf(served, message),
+      start: (message, ticket, waitedMs) => this.begin(served, message, ticket, waitedMs),
+      refuse: (message, error, waitedMs) => {
+        const target = targetOf(message.subject, served.subjectRoot);
+        const received = this.receivedOf(served, target, message, this.clock.nowMs() - waitedMs);
+        this.finish(received, this.replyError(received, error));
+      },
+    };
+  }
+
   private offer(prefix: string, map: ClusterMap | undefined): PassOffer {
     const hasPass = map !== undefined && supports(levelOf(map), 'namedRequests');
     return { prefix, nodes: map?.nodes.length ?? 1, ...(hasPass && { pass: this.named.pass }) };
   }
 
-  private servedAt({ subject }: BusMessage): Served | undefined {
+  private servedAt({ subject }: BusMessage): Route | undefined {
     return this.served.find(({ subjectRoot }) => `${subject}.`.startsWith(subjectRoot));
   }
 
   private refuse(message: BusMessage, reason: string): void {
     const { replyTo, subject } = message;
     const served = this.servedAt(message);
-    if (served === undefined || replyTo === undefined || !this.responder.mayAnswer(replyTo)) return;
+    if (served === undefined || !this.accepts(served, message)) return;
     const form = formOf(served.endpoint, targetOf(subject, served.subjectRoot), message);
-    this.replyError(replyTo, form, new RingraftError('BAD_REQUEST', reason));
+    this.replyError({ subject, replyTo, form }, new RingraftError('BAD_REQUEST', reason));
   }
 
   get statistics(): readonly EndpointStatistics[] {
     return this.served.map(({ counter }) => counter.snapshot());
   }
 
-  private get serving(): Serving {
+  private servingFor({ subject, replyTo }: Received): Serving {
     return {
       client: this.client,
       clock: this.clock,
@@ -194,48 +231,60 @@ class KvService implements Service {
       beats: this.beats,
       ranges: this.ranges,
       count: this.count,
+      onLostWrite:
+        replyTo === undefined ? (error) => this.responder.lostWrites.note(subject, errorText(error)) : undefined,
     };
   }
 
   /** Every node receives this message, and only the one that it names responds. */
-  private receiveNamed(served: Served, message: BusMessage): void {
+  private receiveNamed(served: Route, message: BusMessage): void {
     const { [nodeHeader]: named, ...headers } = message.headers ?? {};
     if (named === this.nodeId) this.receive(served, { ...message, headers });
   }
 
-  private receive(served: Served, message: BusMessage): void {
+  private receive(served: Route, message: BusMessage): void {
     if (served.endpoint.isForOne && message.headers?.[nodeHeader] !== undefined) return;
-    const { replyTo } = message;
-    if (replyTo === undefined && served.endpoint.isRead) return;
-    if (replyTo !== undefined && !this.responder.mayAnswer(replyTo)) return;
+    if (!this.accepts(served, message)) return;
     this.inFlight++;
-    if (this.plain.begin(served, message)) return;
-    const beganMs = this.clock.nowMs();
-    const target = targetOf(message.subject, served.subjectRoot);
+    // Admission comes before parsing, so that a refusal costs less than the work.
+    this.admissionOf(served, message).submit(served, message);
+  }
+
+  /** Applies invariants 2 and 3. */
+  private accepts({ endpoint }: Served, { subject, replyTo }: BusMessage): boolean {
+    if (replyTo === undefined) return !endpoint.isRead;
+    if (this.responder.mayAnswer(replyTo)) return true;
+    if (!endpoint.isRead) this.responder.lostWrites.note(subject, forbiddenReplyReason);
+    return false;
+  }
+
+  private receivedOf(served: Served, target: Target, message: BusMessage, beganMs: number): Received {
+    const { subject, replyTo } = message;
     const form = formOf(served.endpoint, target, message);
     const parent = this.tracer && traceParentIn(message.headers?.traceparent);
-    const traced = parent && { parent, bucket: target.bucket };
-    this.begin({ served, replyTo, form, beganMs, ...(traced && { traced }) }, target, message);
+    return { served, replyTo, form, beganMs, subject, ...(parent && { traced: { parent, bucket: target.bucket } }) };
   }
 
   /** After this call only the parsed request is retained, not the message, because the response may take long. */
-  private begin(received: Received, target: Target, message: BusMessage): void {
-    const { served, form } = received;
+  private begin(served: Served, message: BusMessage, ticket: Ticket, waitedMs: number): void {
+    const beganMs = this.clock.nowMs() - waitedMs;
+    if (this.plain.begin(served, message, ticket, beganMs)) return;
     const { endpoint } = served;
-    let ticket: Ticket | undefined;
+    const target = targetOf(message.subject, served.subjectRoot);
+    const received = this.receivedOf(served, target, message, beganMs);
+    const { form } = received;
+    const serving = this.servingFor(received);
     let answer: Promise<Answer>;
     try {
-      // Admission comes before parsing, so that a refusal costs less than the work.
-      ticket = this.admissionOf(endpoint).enter(message.payload.length);
-      const fields = fieldsOf(endpoint, target, form, message);
+      const fields = afterWaiting(fieldsOf(endpoint, target, form, message), waitedMs);
       const work = endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
       ticket.grow(work.weight);
       if ('wait' in work) {
-        work.wait(this.serving, new LongRequest(received, ticket, this.onSettled));
+        work.wait(serving, new LongRequest(received, ticket, this.onSettled));
         return;
       }
-      if ('run' in work) answer = work.run(this.serving);
-      else answer = work.stream(this.serving, this.earlySender(received, ticket));
+      if ('run' in work) answer = work.run(serving);
+      else answer = work.stream(serving, this.earlySender(received, ticket));
     } catch (error) {
       answer = Promise.reject(error);
     }
@@ -254,31 +303,34 @@ class KvService implements Service {
     if (endpoint !== undefined) this.counters.get(endpoint)?.count(tookMs, error && errorText(error));
   };
 
-  private admissionOf({ waits, readsRange }: Endpoint): Admission {
+  private admissionOf(served: Served, message: BusMessage): Admission {
+    const { name, waits, readsRange } = served.endpoint;
     if (waits === true) return this.longPolls;
-    return readsRange === true ? this.ranges.admission : this.responder.admission;
+    if (readsRange === true) {
+      const isCount = name === 'count' || (name === 'find' && peek(served, message, isCountingFind) === true);
+      return isCount ? this.ranges.counts : this.ranges.pages;
+    }
+    if (name === 'txn') return this.responder.transactions;
+    return name === 'renew' ? this.responder.renewals : this.responder.admission;
   }
 
   /** Only operating errors become responses. Any other error is a bug, and stops the node. */
-  private readonly onSettled = (
-    received: Received,
-    ticket: Ticket | undefined,
-    answer: Promise<Answer>,
-  ): Promise<void> => this.end(received, ticket, answer);
+  private readonly onSettled = (received: Received, ticket: Ticket, answer: Promise<Answer>): Promise<void> =>
+    this.end(received, ticket, answer);
 
-  private async end(received: Received, ticket: Ticket | undefined, answer: Promise<Answer>): Promise<void> {
-    const { served, replyTo, form } = received;
+  private async end(received: Received, ticket: Ticket, answer: Promise<Answer>): Promise<void> {
+    const { served, replyTo } = received;
     let error: string | undefined;
     try {
       let message: Answer;
       try {
         message = await answer;
       } finally {
-        ticket?.leave();
+        ticket.leave();
       }
       error = await this.reply(served.endpoint, replyTo, message);
     } catch (cause) {
-      error = this.replyError(replyTo, form, cause);
+      error = this.replyError(received, cause);
     }
     this.finish(received, error);
   }
@@ -300,11 +352,15 @@ class KvService implements Service {
   }
 
   /** Sends an error response, and returns its text for the statistics. */
-  private replyError(replyTo: string | undefined, form: Form, cause: unknown): string {
+  private replyError(
+    { subject, replyTo, form }: Pick<Received, 'subject' | 'replyTo' | 'form'>,
+    cause: unknown,
+  ): string {
     if (!isRingraftError(cause)) throw cause;
     this.responder.refusals.note(cause.code);
     const { payload, headers, text } = errorAnswer(form, cause);
-    if (replyTo !== undefined) this.bus.publish('client', replyTo, payload, { headers });
+    if (replyTo === undefined) this.responder.lostWrites.note(subject, text);
+    else this.bus.publish('client', replyTo, payload, { headers });
     return text;
   }
 
@@ -314,6 +370,7 @@ class KvService implements Service {
   }
 
   private async drain(): Promise<void> {
+    this.responder.queued.stoppingSinceMs = this.clock.nowMs();
     // Draining serves the requests that NATS has already sent here, since no other node will get them.
     await Promise.all(this.subscriptions.map((subscription) => subscription.drain()));
     this.watches.stop();

@@ -65,6 +65,7 @@ class StreamedBatch {
   private start(at: number, item: Item | RingraftError): void {
     if (isRingraftError(item)) {
       this.serving.count(undefined, 0, item);
+      this.serving.onLostWrite?.(item);
       this.add(at, encodeError(item));
       return;
     }
@@ -93,6 +94,7 @@ class StreamedBatch {
   private settle(at: number, { operation }: Item, outcome: AnswerFields | RingraftError): void {
     const { clock, count } = this.serving;
     const isError = outcome instanceof RingraftError;
+    if (isError && !operation.isRead) this.serving.onLostWrite?.(outcome);
     const piece = isError ? encodeError(outcome) : this.encodeIfSmall(outcome);
     // The client repeats a read that did not fit, and it is counted then.
     if (piece !== undefined || !operation.isRead) {

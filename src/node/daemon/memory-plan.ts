@@ -10,7 +10,7 @@ import { formatBytes, formatSize } from '../../base/text/index.js';
 import { type ClusterConfig, defaultCacheBytes } from '../../protocol/config/index.js';
 import type { EngineMemory } from '../../storage/engine/index.js';
 import { defaultPageLimits } from '../../storage/state-machine/index.js';
-import { type ServiceOptions, usualLimits, waitingLimits } from '../api/index.js';
+import { defaultMaxQueuedBytes, type ServiceOptions, usualLimits, waitingLimits } from '../api/index.js';
 import type { HostLimits } from '../multiraft/index.js';
 import { defaultHeapLimits, type HeapLimits } from './memory.js';
 import type { MemoryLimits } from './memory-guard.js';
@@ -71,7 +71,7 @@ export type MemoryPlan = {
     HostLimits,
     'maxPendingWriteBytes' | 'restoringLogBytes' | 'maxHeldAnswerBytes' | 'maxLeaseBytes' | 'maxPageReadBytes'
   >;
-  readonly service: Pick<ServiceOptions, 'limits' | 'waitingLimits'>;
+  readonly service: Pick<ServiceOptions, 'limits' | 'waitingLimits' | 'maxQueuedBytes'>;
   readonly heap: HeapLimits;
   /** Absent if no memory limit is configured. */
   readonly bound?: MemoryLimits;
@@ -183,6 +183,7 @@ export function memoryPlan(
       maxLeaseBytes: share(10, freeBytes),
     },
     service: {
+      maxQueuedBytes: share(25, defaultMaxQueuedBytes),
       limits: { ...usualLimits, maxBytes: inFlightBytes },
       waitingLimits: { ...waitingLimits, maxBytes: inFlightBytes },
     },

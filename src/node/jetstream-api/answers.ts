@@ -5,7 +5,13 @@ import { noMessage, type Refusal } from './errors.js';
 import type { Found } from './reads.js';
 import { timeOf } from './streams.js';
 
-export type Answer = { readonly payload: Buffer; readonly headers: BusHeaders; readonly status?: MessageStatus };
+export type Answer = {
+  readonly payload: Buffer;
+  readonly headers: BusHeaders;
+  readonly status?: MessageStatus;
+  /** The description of the error in a JSON body. */
+  readonly failure?: string | undefined;
+};
 
 const typeRoot = 'io.nats.jetstream.api.v1.';
 const longestDescription = 512;
@@ -16,7 +22,11 @@ const typeOf = (operation: string): string => {
   return `${typeRoot}${words}_response`;
 };
 
-export const jsonAnswer = (body: object): Answer => ({ payload: Buffer.from(JSON.stringify(body)), headers: {} });
+export const jsonAnswer = (body: object): Answer => ({
+  payload: Buffer.from(JSON.stringify(body)),
+  headers: {},
+  failure: (body as Partial<Refusal>).error?.description,
+});
 
 export const apiAnswer = (operation: string, body: object): Answer => jsonAnswer({ type: typeOf(operation), ...body });
 

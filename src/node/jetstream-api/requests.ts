@@ -157,6 +157,9 @@ async function directValue(asking: HandlerParts, rest: string, message: BusMessa
 
 const isDirect = (asked: string): boolean => asked.startsWith(directGetRoot);
 
+/** Whether the request reads one message. */
+export const isGet = (asked: string): boolean => isDirect(asked) || asked.startsWith(messageGet);
+
 export const isPull = (asked: string): boolean => asked.startsWith(pullRoot);
 
 async function pull({ consumers }: HandlerParts, rest: string, message: BusMessage): Promise<Answer | undefined> {

@@ -6,23 +6,23 @@
  * 1. Every request with an allowed reply subject gets exactly one response, except a pull request. An unsupported request
  *    is refused with a message that says what to do instead.
  * 2. A write without a reply subject is still executed, and so is an answer to flow control. Any other request without
- *    one is ignored.
+ *    one is ignored. The failure of such a write is counted and logged.
  * 3. Without a domain, a write has no prefix, and `$JS.API.$KV.>` is no request. Executing it would get past permissions
  *    that deny the key. Refusing it would report a failure for a write that succeeds, because an account that imports
  *    `$JS.API.>` and `$KV.>` under one prefix sends each write to both.
  */
-import { isRingraftError, type Logger } from '../../base/index.js';
+import { isRingraftError, type Logger, type RingraftError } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import { flowControlRoot, flowControlVerb, jetStreamRoot } from '../../protocol/config/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { queueGroup } from '../../protocol/wire/index.js';
-import type { Responder, Ticket } from '../api/index.js';
+import { forbiddenReplyReason, type RequestHandler, type Responder, type Ticket } from '../api/index.js';
 import type { Reception } from '../reception/index.js';
 import type { Answer } from './answers.js';
 import { Consumers, type ConsumersParts } from './consumers/consumers.js';
 import { maxPullRequestBytes } from './consumers/pull-request.js';
 import { DefaultSubjects } from './default-subjects.js';
-import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isPull, isRead } from './requests.js';
+import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isGet, isPull, isRead } from './requests.js';
 
 export type JetStreamOptions = {
   readonly domain: string | undefined;
@@ -45,9 +45,16 @@ export type JetStreamApi = {
 export const startJetStream = (bus: Bus, client: RingraftClient, options: JetStreamOptions): JetStreamApi =>
   new JetStreamService(bus, client, options);
 
-type Started = { readonly ticket: Ticket | undefined; readonly answer: Promise<Answer | undefined> };
+/** The subjects of a domain, or the default ones. */
+type Route = {
+  readonly asking: HandlerParts;
+  /** The subject without the API's prefix. */
+  readonly askedIn: (message: BusMessage) => string;
+  readonly reads: RequestHandler;
+  readonly writes: RequestHandler;
+};
 
-/** Below this many requests in flight, pull requests and answers to flow control skip admission: a refusal stalls a reader. */
+/** This many pull requests and answers to flow control at a time skip admission: a refusal stalls a reader. */
 const maxInFlightForFlow = 8192;
 const narrowestForm = 'clients that ask directly (allow_direct) need the least room';
 
@@ -55,7 +62,9 @@ export class JetStreamService implements JetStreamApi {
   private readonly consumers: Consumers;
   private readonly responder: Responder;
   private readonly subscriptions: Pick<BusSubscription, 'drain'>[] = [];
+  /** Includes the requests that wait for admission. */
   private inFlight = 0;
+  private flowInFlight = 0;
   private stopping: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
@@ -67,13 +76,10 @@ export class JetStreamService implements JetStreamApi {
     this.responder = responder;
     const handlerFor = (domain: string | undefined) => {
       const asking = { client, domain, consumers, managesBuckets, ordered: delivery.watches.ordered };
-      const [root, flowRoot] = [jetStreamRoot(domain), flowControlRoot(domain)];
+      const route = this.routeOf(asking);
+      const ignoredRoot = `${jetStreamRoot(domain)}$KV.`;
       return (message: BusMessage): void => {
-        const { subject } = message;
-        if (domain === undefined && subject.startsWith(`${root}$KV.`)) return;
-        if (subject.startsWith(flowRoot))
-          this.receive(asking, flowControlVerb + subject.slice(flowRoot.length), message);
-        else this.receive(asking, subject.startsWith(root) ? subject.slice(root.length) : subject, message);
+        if (domain !== undefined || !message.subject.startsWith(ignoredRoot)) this.receive(route, message);
       };
     };
     if (isDefault === true) {
@@ -91,31 +97,59 @@ export class JetStreamService implements JetStreamApi {
     );
   }
 
-  private receive(asking: HandlerParts, asked: string, message: BusMessage): void {
-    const { replyTo } = message;
-    if (replyTo === undefined ? isRead(asked) && !isFlowControl(asked) : !this.responder.mayAnswer(replyTo)) return;
-    void this.serve(asked, replyTo, this.begin(asking, asked, message));
+  private routeOf(asking: HandlerParts): Route {
+    const [root, flowRoot] = [jetStreamRoot(asking.domain), flowControlRoot(asking.domain)];
+    const askedIn = ({ subject }: BusMessage): string => {
+      if (subject.startsWith(flowRoot)) return flowControlVerb + subject.slice(flowRoot.length);
+      return subject.startsWith(root) ? subject.slice(root.length) : subject;
+    };
+    const reads: RequestHandler = {
+      start: (message, ticket) => this.begin(asking, askedIn(message), message, ticket),
+      refuse: (message, error) => void this.serve(askedIn(message), message.replyTo, undefined, Promise.reject(error)),
+    };
+    return { asking, askedIn, reads, writes: { ...reads, isOrdered: true } };
   }
 
-  private begin(asking: HandlerParts, asked: string, message: BusMessage): Started {
-    let ticket: Ticket | undefined;
-    try {
-      // Admission comes before parsing, so that a refusal costs less than the work.
-      const { payload, replyTo } = message;
-      const isFlow = isPull(asked)
-        ? payload.length <= maxPullRequestBytes
-        : isFlowControl(asked) && payload.length === 0 && replyTo === undefined;
-      const isFree = isFlow && this.inFlight < maxInFlightForFlow;
-      if (!isFree) ticket = this.responder.admission.enter(payload.length);
-      return { ticket, answer: answerTo(asking, asked, message) };
-    } catch (error) {
-      return { ticket, answer: Promise.reject(error) };
+  /** With a `refusal`, the request is not executed, and fails with that error. */
+  private receive({ asking, askedIn, reads, writes }: Route, message: BusMessage, refusal?: RingraftError): void {
+    const { admission, streamCalls, lostWrites } = this.responder;
+    const { payload, replyTo } = message;
+    const asked = askedIn(message);
+    const isWrite = !isRead(asked);
+    if (replyTo === undefined ? !isWrite && !isFlowControl(asked) : !this.responder.mayAnswer(replyTo)) {
+      if (isWrite) lostWrites.note(asked, forbiddenReplyReason);
+      return;
     }
+    this.inFlight++;
+    const isFlow = isPull(asked)
+      ? payload.length <= maxPullRequestBytes
+      : isFlowControl(asked) && payload.length === 0 && replyTo === undefined;
+    // Admission comes before parsing, so that a refusal costs less than the work.
+    if (refusal !== undefined) writes.refuse(message, refusal, 0);
+    else if (isWrite) admission.submit(writes, message);
+    else if (isFlow && this.flowInFlight < maxInFlightForFlow) {
+      this.flowInFlight++;
+      this.begin(asking, asked, message, { leave: () => this.flowInFlight-- });
+    } else (isGet(asked) ? admission : streamCalls).submit(reads, message);
+  }
+
+  private begin(asking: HandlerParts, asked: string, message: BusMessage, ticket: Pick<Ticket, 'leave'>): void {
+    let answer: Promise<Answer | undefined>;
+    try {
+      answer = answerTo(asking, asked, message);
+    } catch (error) {
+      answer = Promise.reject(error);
+    }
+    void this.serve(asked, message.replyTo, ticket, answer);
   }
 
   /** Only operating errors become responses. Any other error is a bug, and stops the node. */
-  private async serve(asked: string, replyTo: string | undefined, { ticket, answer }: Started): Promise<void> {
-    this.inFlight++;
+  private async serve(
+    asked: string,
+    replyTo: string | undefined,
+    ticket: Pick<Ticket, 'leave'> | undefined,
+    answer: Promise<Answer | undefined>,
+  ): Promise<void> {
     try {
       let message: Answer | undefined;
       try {
@@ -134,7 +168,9 @@ export class JetStreamService implements JetStreamApi {
   }
 
   private send(asked: string, replyTo: string | undefined, answer: Answer): Promise<undefined> | undefined {
-    return replyTo === undefined ? undefined : this.responder.send(replyTo, answer, isRead(asked), narrowestForm);
+    if (replyTo !== undefined) return this.responder.send(replyTo, answer, isRead(asked), narrowestForm);
+    if (answer.failure !== undefined && !isRead(asked)) this.responder.lostWrites.note(asked, answer.failure);
+    return undefined;
   }
 
   stop(): Promise<void> {

@@ -78,6 +78,8 @@ function noteMirrors({ mirrors = [] }: NodeStatus, { gauge }: MetricSink): void 
 /** The keys of `counters` that can also decrease, and are therefore exported as gauges. */
 const amounts: ReadonlySet<string> = new Set([
   'apiInflightRequests',
+  'apiQueuedRequests',
+  'apiQueuedBytes',
   'apiScansWaiting',
   'cachedBytes',
   'catchUpLogBytes',

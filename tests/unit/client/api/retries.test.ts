@@ -42,7 +42,7 @@ function loseFirst(bus: LocalBus, count: number, isMeant: (message: Published) =
 }
 
 test('a request that a busy node refuses is retried until it succeeds', async (t) => {
-  const { client, clock } = await withService({}, { limits: { maxRequests: 8, maxBytes: 1e6 } });
+  const { client, clock } = await withService({}, { maxQueuedBytes: 0, limits: { maxRequests: 8, maxBytes: 1e6 } });
   const writes = Array.from({ length: 200 }, () => client.incr('default', 'n'));
   const values = (await clock.until(Promise.all(writes))).map(({ value }) => value);
   t.deepEqual(

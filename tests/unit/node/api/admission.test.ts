@@ -1,5 +1,5 @@
 /**
- * Goal: requests beyond a node's limits get BUSY at once, and admitted requests are not disturbed.
+ * Goal: requests beyond a node's limits that cannot be queued get BUSY at once, and admitted requests are not disturbed.
  * Method: a service whose nodes respond slowly, on a virtual clock.
  */
 import test from '#ava';
@@ -9,7 +9,10 @@ const statusOf = ({ headers }: { readonly headers?: Readonly<Record<string, stri
   headers?.['Nats-Service-Error-Code'];
 
 test('requests beyond the limit are BUSY without delay; earlier and later ones are served', async (t) => {
-  const { bus, ask, clock } = await startServiceFixture({ limits: { maxRequests: 10, maxBytes: 1_000_000 } });
+  const { bus, ask, clock } = await startServiceFixture({
+    maxQueuedBytes: 0,
+    limits: { maxRequests: 10, maxBytes: 1_000_000 },
+  });
   bus.delayMs = ({ subject }) => (subject.startsWith('_kv.') ? 500 : 1);
   const beganMs = clock.nowMs();
   const answers = Array.from({ length: 25 }, async (_, at) => {
@@ -25,7 +28,10 @@ test('requests beyond the limit are BUSY without delay; earlier and later ones a
 });
 
 test('bodies in flight are bounded in bytes; one request is always admitted', async (t) => {
-  const { bus, ask, clock } = await startServiceFixture({ limits: { maxRequests: 100, maxBytes: 1000 } });
+  const { bus, ask, clock } = await startServiceFixture({
+    maxQueuedBytes: 0,
+    limits: { maxRequests: 100, maxBytes: 1000 },
+  });
   t.is(statusOf(await ask('kv.put.default.big', 'x'.repeat(2000))), undefined);
   const some = Array.from({ length: 4 }, () => bus.request('kv.put.default.k', Buffer.alloc(400)));
   const statuses = (await clock.until(Promise.all(some))).map(statusOf);
@@ -33,11 +39,14 @@ test('bodies in flight are bounded in bytes; one request is always admitted', as
 });
 
 test('a batch counts as the number of its operations', async (t) => {
-  const { bus, ask, clock } = await startServiceFixture({ limits: { maxRequests: 20, maxBytes: 1_000_000 } });
+  const { bus, ask, clock } = await startServiceFixture({
+    maxQueuedBytes: 0,
+    limits: { maxRequests: 20, maxBytes: 1_000_000 },
+  });
   const ops = Array.from({ length: 60 }, (_, at) => ({ op: 'get', key: `k${at}` }));
   const batch = Buffer.from(JSON.stringify({ ops }));
-  const two = await clock.until(Promise.all([1, 2].map(() => bus.request('kv.batch.default', batch))));
-  t.deepEqual(two.map(statusOf), [undefined, '429']);
+  const three = await clock.until(Promise.all([1, 2, 3].map(() => bus.request('kv.batch.default', batch))));
+  t.deepEqual(three.map(statusOf), [undefined, undefined, '429']);
   t.is(statusOf(await ask('kv.batch.default', batch)), undefined);
 });
 

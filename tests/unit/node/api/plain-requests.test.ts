@@ -92,6 +92,7 @@ test('plain requests get the responses of the general path, send the same operat
 
 test('plain requests count towards the admission limit, and stop waits for them', async (t) => {
   const { bus, clock, cluster, service, ask } = await startServiceFixture({
+    maxQueuedBytes: 0,
     limits: { maxRequests: 1, maxBytes: 1000 },
   });
   cluster.script = () => 'lost';

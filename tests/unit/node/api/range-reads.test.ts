@@ -98,17 +98,17 @@ test('a scan that finds nothing in time reports how far it got', async (t) => {
   t.deepEqual([last.items.map(({ key }) => key), last.more], [['k99'], false]);
 });
 
-test('excess scans and counts wait or get BUSY, and no point operation is refused', async (t) => {
+test('excess scans wait, slow counts get BUSY, and no point operation is delayed', async (t) => {
   const { bus, ask, clock, cluster, service } = await slowFixture();
-  const send = (subject: string) => bus.request(subject, Buffer.from('{"timeoutMs":60000}'));
-  const crowd = Array.from({ length: 600 }, () => [send('kv.scan.default'), send('kv.count.default')]).flat();
+  const scans = Array.from({ length: 600 }, () => bus.request('kv.scan.default', Buffer.from('{"limit":1}')));
+  const counts = Array.from({ length: 600 }, () => bus.request('kv.count.default', Buffer.alloc(0)));
   await clock.advance(150);
   t.is(cluster.scanRequests, 64 + 4);
-  t.like(service.ranges.counters, { apiScansWaiting: 2 * 512, apiScansRefused: 1200 - 68 - 2 * 512 });
+  t.like(service.ranges.counters, { apiScansWaiting: 1200 - 68, apiScansRefused: 0 });
   t.is((await ask('kv.get.default.k00')).body, 'v');
-  const codes = (await clock.until(Promise.all(crowd))).map(({ payload }) => codeIn(payload));
-  t.is(codes.filter((code) => code === undefined).length, 68);
-  t.is(codes.filter((code) => code === 'BUSY').length, 1200 - 68);
+  const codes = (await clock.until(Promise.all([...scans, ...counts]))).map(({ payload }) => codeIn(payload));
+  t.is(codes.filter((code) => code === undefined).length, 600 + 4);
+  t.is(codes.filter((code) => code === 'BUSY').length, 600 - 4);
 });
 
 test('pages are shorter while many share the memory', async (t) => {

@@ -10,7 +10,7 @@ import { silentLogger } from '../../../support/silent-logger.js';
 type Limits = NonNullable<Parameters<typeof startServiceFixture>[0]>['limits'];
 
 async function start(limits?: Limits): Promise<ServiceFixture & { readonly door: ReturnType<typeof startJetStream> }> {
-  const fixture = await startServiceFixture(limits === undefined ? {} : { limits });
+  const fixture = await startServiceFixture(limits === undefined ? {} : { limits, maxQueuedBytes: 0 });
   const { bus, client, service } = fixture;
   const delivery = { leaf: undefined, watches: {} as never, clock: fixture.clock, cluster: 'test', maxBytes: 0 };
   const door = startJetStream(bus, client, {

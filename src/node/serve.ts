@@ -247,7 +247,9 @@ function siblingOf(context: Context, { notebook }: Storage, bus: () => Bus): Sib
 }
 
 const ownOrigin = ({ flags, config }: Setting): Origin =>
-  flags.join === undefined ? { type: 'found', map: foundingMap(config) } : { type: 'join', ...flags.join };
+  flags.join === undefined
+    ? { type: 'found', map: foundingMap({ ...config, management: { leaders: 'auto', ...config.management } }) }
+    : { type: 'join', ...flags.join };
 
 /** Obtains the cluster map to start from. Resolves with undefined if stopped first. */
 function enterCluster(

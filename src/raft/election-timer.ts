@@ -13,8 +13,20 @@ const never = Number.POSITIVE_INFINITY;
 export const holdMarginMs = 15;
 /** The maximum jitter between the campaigns of followers that learn of a dead leader at the same time. */
 const earlySpreadMs = 40;
+/** Enough for a replica of high priority to win a pre-vote and to sync its own vote. */
+const lowPriorityDelayMs = 50;
+
+/**
+ * The order in which followers campaign when they lose their leader. It makes many groups elect the same node. It
+ * affects only the first attempt, so an absent or outdated replica of high priority merely delays the election.
+ */
+export type ElectionPriority = 'high' | 'normal' | 'low';
+
+/** The range of a follower's timeout, in election timeouts. */
+const timeoutRanges = { high: [1, 1.05], normal: [1, 2], low: [1.3, 1.8] } as const;
 
 export class ElectionTimer {
+  priority: ElectionPriority = 'normal';
   dueMs = never;
   /** The replica grants no vote or pre-vote until this time, because a leader's lease may depend on that. */
   private holdUntilMs: number;
@@ -55,7 +67,9 @@ export class ElectionTimer {
     const { clock, random, options, standing } = this.replica;
     const { voteHoldMs, electionTimeoutMs } = options;
     if (!this.isEarly) {
-      this.dueMs = clock.nowMs + randomBetween(random, electionTimeoutMs, 2 * electionTimeoutMs - 1);
+      const range = timeoutRanges[standing.leader === noReplica ? 'normal' : this.priority];
+      const minMs = Math.floor(range[0] * electionTimeoutMs);
+      this.dueMs = clock.nowMs + randomBetween(random, minMs, Math.ceil(range[1] * electionTimeoutMs) - 1);
       return;
     }
     // Back off exponentially. An election needs writes on several disks, and on slow disks each attempt could otherwise
@@ -135,7 +149,8 @@ export class ElectionTimer {
     // NATS reports no responders for every undeliverable message. Only the first report sets the election time.
     if (this.isEarly) return;
     this.isEarly = true;
-    this.dueMs = Math.min(this.dueMs, this.earliestMs(earlySpreadMs));
+    const spreadMs = this.priority === 'normal' ? earlySpreadMs : earlySpreadMs / 4;
+    this.dueMs = Math.min(this.dueMs, this.earliestMs(spreadMs) + (this.priority === 'low' ? lowPriorityDelayMs : 0));
   }
 
   /** Stops the timer when the group quiesces. */

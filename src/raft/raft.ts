@@ -11,8 +11,10 @@
  * 5. Stop the node if an assertion fails, because this replica's state can no longer be trusted.
  * 6. Check `contradiction` after `step`. A replica that has one accepts no more messages.
  */
+
 import type { Random, ReplicaId } from '../base/index.js';
 import type { Backlog } from './backlog.js';
+import type { ElectionPriority } from './election-timer.js';
 import { receive } from './inbox.js';
 import { type FollowerLag, lagBytesOf } from './lag.js';
 import type { TransferAnswer } from './leader-transfer.js';
@@ -259,6 +261,10 @@ export class Raft {
   wake(nowMs: number, leaderHeardMs?: number): void {
     this.replica.advanceClock(nowMs);
     this.replica.quiet.wake(leaderHeardMs);
+  }
+
+  setElectionPriority(priority: ElectionPriority): void {
+    this.replica.electionTimer.priority = priority;
   }
 
   transferLeadership(to: ReplicaId, nowMs: number): TransferAnswer {

@@ -25,10 +25,12 @@ import {
   allShards,
   type ClusterMap,
   type ClusterSettings,
+  leadingNodeOf,
   levelOf,
   type MapChange,
   type MapNode,
   type MapShard,
+  mayPackLeaders,
   mirrorAgainstSplits,
   type RequestedBucketSettings,
 } from '../../src/protocol/wire/index.js';
@@ -74,7 +76,12 @@ function whatPlacementLacks(map: ClusterMap): string | undefined {
   const plan = (): string | undefined => {
     const [planned] = plannedShards(map);
     if (planned !== undefined) return `shard ${planned.shardId} should be on ${planned.homes}`;
-    const [shard] = leadersToSpread(map);
+    const leading = leadingNodeOf(map);
+    if (leading !== undefined && !mayPackLeaders(map)) return 'leaders should be spread';
+    if (leading === undefined && mayPackLeaders(map) && receivers(map).length === map.replication)
+      return 'leaders should be packed';
+    const [shard] =
+      leading === undefined ? leadersToSpread(map) : map.shards.filter((one) => replicaNodesOf(one)[0] !== leading);
     return shard === undefined ? undefined : `shard ${shard.id} should be led elsewhere`;
   };
   if (!plannedMaps.has(map)) plannedMaps.set(map, plan());

@@ -1,4 +1,5 @@
 /** The cluster of a chaos run: real processes, one nats-server per node, and all files in one directory. */
+
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { nodeId, RingraftError } from '../../base/index.js';
@@ -9,6 +10,7 @@ import {
   connectForChanges,
 } from '../../client/connection/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
+import type { LeadersSetting } from '../../protocol/wire/index.js';
 import { brokerOf, type FaultTarget, SmallDisk } from '../../tools/faults/index.js';
 import {
   type Backend,
@@ -30,6 +32,7 @@ export type ChaosClusterOptions = {
   readonly nodes: number;
   readonly replication: number;
   readonly shards: number;
+  readonly leaders: LeadersSetting;
   readonly backend: Backend;
   /** The leaderless buckets to create in addition. */
   readonly merging: readonly MergingName[];
@@ -112,7 +115,7 @@ export class ChaosCluster {
       ],
       ...(hasJetStream && { jetstreamDefault: true }),
       wal: { segmentBytes },
-      management: { downAfterMs },
+      management: { downAfterMs, leaders: options.leaders },
     };
     writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
     const stateDirectory = join(directory, 'cluster');

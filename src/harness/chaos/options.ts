@@ -1,7 +1,9 @@
 /** Parses the command line of a chaos run. */
+
 import { parseArgs } from 'node:util';
 import { messageOf, RingraftError } from '../../base/index.js';
 import { parseCount, parseDuration } from '../../base/text/index.js';
+import { type LeadersSetting, leadersSettings } from '../../protocol/wire/index.js';
 import { type FaultKind, faultKinds } from '../../tools/faults/index.js';
 import { type Backend, backends } from '../../tools/local-cluster/index.js';
 import { type SpeedMode, speedModes } from './limits.js';
@@ -18,6 +20,7 @@ export type ChaosFlags = {
   readonly nodes: number;
   readonly replication: number;
   readonly shards: number;
+  readonly leaders: LeadersSetting;
   readonly backend: Backend;
   /** Probe writes per second, per client and shard. This sets the resolution of the availability times. */
   readonly probeRate: number;
@@ -39,9 +42,10 @@ export const chaosUsage = `npm run chaos -- [options]: injects faults into a rea
   --seed N          seed of faults and workloads                 [default: a random one, printed]
   --faults a,b      only these: ${wrapped(faultKinds)}
   --workloads a,b   only these: ${wrapped(allWorkloads)}
-  --nodes N         nodes, each with its own nats-server         [default: 5]
+  --nodes N         nodes, each with its own nats-server         [default: 5; if packed, the replicas per shard]
   --replication N   replicas per shard: 1, 3 or 5                [default: 3]
   --shards N        number of shards                             [default: 16]
+  --leaders MODE    auto, packed or spread                       [default: auto, which spreads on 5 nodes]
   --backend B       proxy, or netns (root)                       [default: proxy]
   --probe-rate N    probe writes per second, client and shard    [default: 3]
   --bucket-limits   locks and watches use buckets with a TTL, history and a quota
@@ -81,11 +85,15 @@ export function parseChaosFlags(args: readonly string[], randomSeed: () => numbe
   if (!isOneOf(backends, backend)) throw wrong(`--backend is ${backends.join(' or ')}, not ${backend}`);
   const speed = values.speed ?? 'enforce';
   if (!isOneOf(speedModes, speed)) throw wrong(`--speed is ${speedModes.join(' or ')}, not ${speed}`);
-  const nodes = parseCount(values.nodes ?? '5', '--nodes', 3);
+  const leaders = values.leaders ?? 'auto';
+  if (!isOneOf(leadersSettings, leaders)) throw wrong(`--leaders must be auto, packed or spread, not ${leaders}`);
   const replication = parseCount(values.replication ?? '3', '--replication', 1);
+  const nodes = parseCount(values.nodes ?? String(leaders === 'packed' ? Math.max(3, replication) : 5), '--nodes', 3);
   if (![1, 3, 5].includes(replication) || replication > nodes) {
     throw wrong(`--replication is 1, 3 or 5 and at most the number of nodes, not ${replication}`);
   }
+  if (leaders === 'packed' && nodes !== replication)
+    throw wrong(`--leaders packed requires as many replicas as nodes, not ${replication} on ${nodes}`);
   const wanted = listOf(allWorkloads, values.workloads, '--workloads');
   return {
     seconds: parseDuration(values.seconds ?? '120') / 1000,
@@ -96,6 +104,7 @@ export function parseChaosFlags(args: readonly string[], randomSeed: () => numbe
     nodes,
     replication,
     shards: parseCount(values.shards ?? '16', '--shards', 1),
+    leaders,
     backend,
     probeRate: parseCount(values['probe-rate'] ?? '3', '--probe-rate', 1),
     hasBucketLimits: values['bucket-limits'] === true,
@@ -133,6 +142,7 @@ function parse(args: readonly string[]) {
         nodes: { type: 'string' },
         replication: { type: 'string' },
         shards: { type: 'string' },
+        leaders: { type: 'string' },
         backend: { type: 'string' },
         'probe-rate': { type: 'string' },
         'bucket-limits': { type: 'boolean' },

@@ -19,6 +19,7 @@
  * 6. A cluster that the operator has declared replaced counts for none of this. Its successor always has an id, and
  *    counts, so the declaration may stay in a unit file.
  */
+
 import {
   type Clock,
   emptyBytes,
@@ -47,6 +48,7 @@ import type { FirstStart } from '../../storage/state-machine/index.js';
 import { type DirectoryMarks, foreignDirectory, ownSubject, scopeOf } from './directory-marks.js';
 import { FoundingId } from './founding-id.js';
 import { FoundingStates } from './founding-states.js';
+import { withFirstLeaders } from './leaders/packing.js';
 import { shardOverflow } from './map-size.js';
 import { idOrNone } from './strays/census.js';
 import { ClusterChoice } from './strays/cluster-choice.js';
@@ -96,7 +98,7 @@ export async function decideBeginning(parts: BootstrapParts): Promise<BootstrapR
 }
 
 const withId = (map: ClusterMap, foundingId: string | undefined): ClusterMap =>
-  foundingId === undefined ? map : { ...map, foundingId };
+  foundingId === undefined ? map : withFirstLeaders({ ...map, foundingId });
 
 class ClusterDiscovery {
   private readonly id: FoundingId;

@@ -12,9 +12,9 @@ import { leadersToSpread, receivers, replicaNodesOf } from './planning.js';
 export const leaderOf = (shard: MapShard): NodeId => replicaNodesOf(shard)[0] as NodeId;
 
 export const followsLoad = (map: ClusterMap): boolean =>
-  supports(levelOf(map), 'leadersByLoad') && map.settings.leadersByLoad !== false;
+  supports(levelOf(map), 'leadersByLoad') && map.settings.leadersByLoad !== false && map.leadership?.mode !== 'packed';
 
-function ledBy({ evenLeader: _, ...shard }: MapShard, leader: NodeId, evenLeader = leader): MapShard {
+export function ledBy({ evenLeader: _, ...shard }: MapShard, leader: NodeId, evenLeader = leader): MapShard {
   const replicas = [{ nodeId: leader }, ...shard.replicas.filter(({ nodeId }) => nodeId !== leader)];
   return { ...shard, replicas, ...(evenLeader === leader ? {} : { evenLeader }) };
 }

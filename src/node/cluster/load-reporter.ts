@@ -2,7 +2,7 @@
  * Reports this node's load to the manager. It has no timer of its own.
  *
  * Invariants:
- * 1. An idle node sends only shard sizes, for placement and splits: once a minute, and after the map has changed.
+ * 1. An idle node sends only shard sizes and its machine: once a minute, and after the map has changed.
  * 2. Nothing is sent below the feature level at which every manager understands the report.
  */
 import { type Clock, type ShardId, supports } from '../../base/index.js';
@@ -15,7 +15,7 @@ import {
   minReportedProcessorShare,
   type ShardSize,
 } from '../../protocol/wire/index.js';
-import type { Work } from '../multiraft/index.js';
+import type { Program, Work } from '../multiraft/index.js';
 
 export const reportEveryMs = 4000;
 /** Tolerance for the inexact timer that calls `look`. */
@@ -28,8 +28,7 @@ export type LoadReporterParts = {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly map: () => ClusterMap;
   readonly takeWork: () => Work;
-  /** The processor time used since the process started. */
-  readonly processorMs: () => number;
+  readonly program: () => Pick<Program, 'processorMs' | 'eventLoopMs' | 'machine'>;
   readonly ledShards: () => ReadonlySet<ShardId>;
   /** Resolves with undefined if the engine cannot estimate the size. */
   readonly bytesOf: (shard: MapShard) => Promise<number | undefined>;
@@ -43,6 +42,8 @@ const isBusy = ({ periodMs, operations, processorMs }: LoadReport): boolean =>
 export class LoadReporter {
   private lookedMs: number;
   private processorMs: number;
+  private eventLoopMs: number;
+  private sentMs = Number.NEGATIVE_INFINITY;
   private measuredMs = Number.NEGATIVE_INFINITY;
   private measuredEpoch = 0;
   /** Sizes that are measured but not yet reported. */
@@ -53,7 +54,9 @@ export class LoadReporter {
 
   constructor(private readonly parts: LoadReporterParts) {
     this.lookedMs = parts.clock.nowMs();
-    this.processorMs = parts.processorMs();
+    const { processorMs = 0, eventLoopMs = 0 } = parts.program();
+    this.processorMs = processorMs;
+    this.eventLoopMs = eventLoopMs;
   }
 
   /** Sends a report if one is due. Call it every few seconds. */
@@ -64,7 +67,13 @@ export class LoadReporter {
     const map = this.parts.map();
     if (!supports(levelOf(map), 'loadReports')) return;
     const isIdle = !isBusy(report);
-    if (!isIdle || report.sizes.length > 0) this.send(report);
+    // A node that leads nothing has no sizes, but the manager must know whether it could relieve the leading node.
+    const isMachineDue =
+      report.machine !== undefined && map.leadership?.mode === 'packed' && nowMs - this.sentMs >= idleSizesEveryMs;
+    if (!isIdle || report.sizes.length > 0 || isMachineDue) {
+      this.sentMs = nowMs;
+      this.send(report);
+    }
     if (isIdle && map.epoch === this.measuredEpoch && nowMs - this.measuredMs < idleSizesEveryMs) return;
     this.measuredEpoch = map.epoch;
     this.measuredMs = nowMs;
@@ -80,15 +89,18 @@ export class LoadReporter {
   }
 
   private takeReport(nowMs: number): LoadReport {
-    const processorMs = this.parts.processorMs();
+    const { processorMs = 0, eventLoopMs = 0, machine } = this.parts.program();
+    const hasMachine = machine !== undefined && supports(levelOf(this.parts.map()), 'packedLeaders');
     const report = {
       periodMs: Math.round(nowMs - this.lookedMs),
       processorMs: Math.round(processorMs - this.processorMs),
+      ...(hasMachine && { eventLoopMs: Math.max(0, Math.round(eventLoopMs - this.eventLoopMs)), machine }),
       ...this.parts.takeWork(),
       sizes: this.sizes,
     };
     this.lookedMs = nowMs;
     this.processorMs = processorMs;
+    this.eventLoopMs = eventLoopMs;
     this.sizes = [];
     return report;
   }
@@ -98,7 +110,7 @@ export class LoadReporter {
     if (this.parts.send(report) || shards.length < 2) return;
     const middle = shards.length >> 1;
     this.send({ ...report, shards: shards.slice(0, middle), sizes: [] });
-    this.send({ ...report, operations: 0, processorMs: 0, shards: shards.slice(middle), sizes });
+    this.send({ periodMs: report.periodMs, operations: 0, processorMs: 0, shards: shards.slice(middle), sizes });
   }
 
   /** Measures the next few shards that this node leads, round-robin. */

@@ -48,6 +48,8 @@ const isWork: Check = (value) =>
 const isSize: Check = (value) =>
   isObject(value) && isShardId(value.shardId) && [value.arcStart, value.arcEnd, value.bytes].every(isCount);
 
+const isMachine: Check = (value) => isObject(value) && isText(value.hostname) && isPositive(value.cores);
+
 const isJoiner: Check = (value) =>
   isObject(value) &&
   isText(value.id) &&
@@ -81,6 +83,8 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
     periodMs: required('milliseconds above 0', isPositive),
     operations: required('a whole number', isCount),
     processorMs: required('milliseconds', isCount),
+    eventLoopMs: optional('milliseconds', isCount),
+    machine: optional('an object of hostname and cores', isMachine),
     shards: required('a list of what shards did', listOf(isWork)),
     sizes: required('a list of sizes of shards', listOf(isSize)),
   },

@@ -100,6 +100,7 @@ export class ManagerServer {
   start(): void {
     const look = (): void => {
       this.look();
+      this.manager?.checkLeadingNode();
       void this.backups.follow();
       if (!this.stopped) this.timer = this.parts.clock.after(lookEveryMs, look);
     };
@@ -150,9 +151,8 @@ export class ManagerServer {
         ownMap: () => host.maps.current,
       };
       const requestStatus = (node: NodeId, shardId: ShardId): void => this.statuses.request(node, shardId);
-      const manager = await Manager.begin({ clock, logger, watch, bus, onFatal, requestStatus }, keeping, () =>
-        this.mayFound(term),
-      );
+      const parts = { clock, logger, watch, raftSight: host, bus, onFatal, requestStatus };
+      const manager = await Manager.begin(parts, keeping, () => this.mayFound(term));
       if (this.stopped || this.term !== term) {
         manager.stop();
         return;

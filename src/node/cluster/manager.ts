@@ -7,6 +7,7 @@
  * 1. Every change goes through one `MapKeeper`, in the term in which the map was read.
  * 2. A node stays listed as leaving until the shard's leader has reported a committed configuration without it.
  */
+
 import {
   type Clock,
   isRingraftError,
@@ -27,6 +28,7 @@ import {
 } from '../../protocol/wire/index.js';
 import { lacksIdentities } from './identities.js';
 import { followsLoad, leadersToSpreadBesideLoad } from './leader-choice.js';
+import { LeaderMode, type RaftSight } from './leaders/leader-mode.js';
 import { LeadersByLoad } from './leaders-by-load.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperParts, shardsPerChange } from './map-keeper.js';
 import { mapOverflow } from './map-size.js';
@@ -46,6 +48,7 @@ export type ManagerParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly watch: NodeWatch;
+  readonly raftSight: RaftSight;
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly requestStatus: MoveWatchParts['requestStatus'];
   /** Called for an error that no later term can repair. The node must stop. */
@@ -60,6 +63,7 @@ export class Manager {
   readonly loads: ShardLoads;
   private readonly autoSplits = new AutoSplits({ ofShard: (shardId) => this.loads.ofShard(shardId) });
   private readonly leadersByLoad: LeadersByLoad;
+  private readonly leaderMode: LeaderMode;
   private leadersSpreadFor = '';
   private timer: Timer | undefined;
   private isStepping = false;
@@ -75,6 +79,7 @@ export class Manager {
     this.moves = new MoveWatch(parts, () => keeper.current);
     this.targets = new MoveTargets({ ...parts, shardBytes: (shardId) => this.loads.estimatedBytes(shardId) });
     this.queue = new MoveQueue({ ...parts, moves: this.moves, targets: this.targets });
+    this.leaderMode = new LeaderMode({ ...parts, loads: this.loads });
     this.leadersByLoad = new LeadersByLoad({ ...parts, loads: this.loads });
   }
 
@@ -107,6 +112,11 @@ export class Manager {
   wake(): void {
     this.isWoken = true;
     if (!this.isStepping) this.schedule();
+  }
+
+  /** Runs the next step at once if the leading node has failed. */
+  checkLeadingNode(): void {
+    if (this.leaderMode.isUrgent(this.map)) this.wake();
   }
 
   /** Steps never overlap, however often `wake` is called. */
@@ -163,7 +173,7 @@ export class Manager {
     await this.keeper.change((map) => this.nodeDrained(map));
     if (this.mayHaveSplits) await this.splitShards();
     await this.keeper.change((map) => this.movesBegin(map));
-    await this.keeper.change((map) => this.leadersMove(map));
+    await this.keeper.change((map) => this.leaderModeChanges(map) ?? this.leadersMove(map));
     if (!this.isIdle) this.leadersByLoad.forget();
     if (this.leadersByLoad.isDue) await this.keeper.change((map) => this.leadersByLoad.next(map));
   }
@@ -250,9 +260,17 @@ export class Manager {
     return draft;
   }
 
+  private leaderModeChanges(map: ClusterMap): ChangeDraft | undefined {
+    const draft = this.leaderMode.next(map, this.isIdle);
+    if (draft === undefined) return undefined;
+    this.leadersSpreadFor = '';
+    if (draft.shards?.length === shardsPerChange) this.wake();
+    return draft;
+  }
+
   /** Rebalances the leaders over the nodes once nothing is moving. */
   private leadersMove(map: ClusterMap): ChangeDraft | undefined {
-    if (!this.isIdle) return undefined;
+    if (!this.isIdle || map.leadership?.mode === 'packed') return undefined;
     const { leaderZones, leaderRegions } = map.settings;
     const key = JSON.stringify([this.queue.revision, leaderZones, leaderRegions, followsLoad(map)]);
     if (key === this.leadersSpreadFor) return undefined;

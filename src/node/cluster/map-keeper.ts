@@ -134,7 +134,9 @@ export class MapKeeper {
   private async commit(draft: ChangeDraft): Promise<number> {
     const { clock, random, system, term, onChange } = this.parts;
     const epoch = this.map.epoch + 1;
-    const shards = draft.shards?.map((shard) => ({ ...shard, epoch }));
+    // A change of leadership only reorders replicas. Moves in flight and leaderless replicas would take a new epoch for
+    // a new placement.
+    const shards = draft.leadership !== undefined ? draft.shards : draft.shards?.map((shard) => ({ ...shard, epoch }));
     const drafted: MapChange = { ...draft, ...(shards === undefined ? {} : { shards }), epoch, atMs: clock.wallMs() };
     const draftedMap = applyChange(this.map, drafted);
     const identities = drawIdentities(draftedMap, random);

@@ -6,7 +6,15 @@
  * split again for the load of its parent.
  */
 import { type Clock, type NodeId, type ShardId, systemShardId } from '../../base/index.js';
-import type { ClusterMap, LoadReport, LoadView, MapShard, NodeLoad, ShardLoad } from '../../protocol/wire/index.js';
+import type {
+  ClusterMap,
+  LoadReport,
+  LoadView,
+  MapShard,
+  NodeLoad,
+  NodeMachine,
+  ShardLoad,
+} from '../../protocol/wire/index.js';
 import { reportEveryMs } from './load-reporter.js';
 
 export const loadWindowMs = 20_000;
@@ -29,6 +37,7 @@ type ShardRates = { reads: number; writes: number; readonly byPosition: Map<numb
 type Means = {
   readonly atMs: number;
   readonly nodes: ReadonlyMap<NodeId, NodeLoad>;
+  readonly eventLoopShares: ReadonlyMap<NodeId, number>;
   readonly shards: ReadonlyMap<ShardId, ShardRates>;
 };
 
@@ -97,6 +106,20 @@ export class ShardLoads implements Loads {
     return arc !== undefined && this.isWholeSince(arc.sinceMs) ? this.shardLoad(shardId) : undefined;
   }
 
+  /** The rate of all nodes together. */
+  get operationsPerSecond(): number {
+    return [...this.currentMeans().nodes.values()].reduce((sum, load) => sum + load.operationsPerSecond, 0);
+  }
+
+  /** The share of the time in which the node's event loop was busy, from 0 to 1. */
+  eventLoopShareOf(node: NodeId): number {
+    return this.currentMeans().eventLoopShares.get(node) ?? 0;
+  }
+
+  machineOf(node: NodeId): NodeMachine | undefined {
+    return this.reports.get(node)?.findLast(({ machine }) => machine !== undefined)?.machine;
+  }
+
   get view(): LoadView {
     const { nodes, shards } = this.follow();
     return {
@@ -153,21 +176,24 @@ export class ShardLoads implements Loads {
     const nowMs = this.clock.nowMs();
     if (this.means !== undefined && nowMs - this.means.atMs < freshMs) return this.means;
     const nodes = new Map<NodeId, NodeLoad>();
+    const eventLoopShares = new Map<NodeId, number>();
     const shards = new Map<ShardId, ShardRates>();
     for (const [node, reports] of this.reports) {
       // The time since the node's last report does not count as idle yet, because the next report will cover it.
       const endMs = Math.max(reports.at(-1)?.atMs ?? 0, nowMs - maxSilenceMs);
-      let [operations, processorMs] = [0, 0];
+      let [operations, processorMs, eventLoopMs] = [0, 0, 0];
       for (const report of reports) {
         const weight = weightOf(report, endMs);
         operations += weight * report.operations;
         processorMs += weight * report.processorMs;
+        eventLoopMs += weight * (report.eventLoopMs ?? 0);
         addShards(shards, report, weight);
       }
+      eventLoopShares.set(node, eventLoopMs / 1000);
       const processorShare = Math.round(processorMs) / 1000;
       nodes.set(node, { node, operationsPerSecond: Math.round(operations), processorShare });
     }
-    this.means = { atMs: nowMs, nodes, shards };
+    this.means = { atMs: nowMs, nodes, eventLoopShares, shards };
     return this.means;
   }
 }

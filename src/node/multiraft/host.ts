@@ -6,12 +6,12 @@
  * Lifecycle: `Host.start` brings up this node's replicas. `stop` transfers leaderships, answers what it can, and stops
  * all components. A failed log write or a broken invariant is fatal: `onFatal` must end the process.
  */
-import type { Clock, NodeId, ShardId } from '../../base/index.js';
+import { type Clock, type NodeId, type ShardId, systemShardId } from '../../base/index.js';
 import type { LocalChannel } from '../../protocol/transport/index.js';
 import type { ClusterMap, NodeStatus, NodeTraffic, ShardComparisons, ShardReport } from '../../protocol/wire/index.js';
 import { ClusterTime, Leaderless, type Sites, type WatchedReplicas } from '../leaderless/index.js';
 import type { NodeMirrors, NodeRecovery } from './administration/admin-server.js';
-import { nodeStatus, thisProgram } from './administration/status.js';
+import { nodeStatus, type Program, thisProgram } from './administration/status.js';
 import type { SystemShard } from './administration/system-shard.js';
 import type { ChangeServer } from './changes/change-server.js';
 import type { ShardLocations } from './changes/shard-locations.js';
@@ -254,9 +254,24 @@ export class Host {
     return [...this.groups].reduce((sum, { raft }) => sum + raft.logDataBytes, 0);
   }
 
-  /** The CPU time used since the process started. */
-  get processorMs(): number {
-    return (this.parts.program ?? thisProgram).processorMs ?? 0;
+  get program(): Program {
+    return this.parts.program ?? thisProgram;
+  }
+
+  /** The time since the last Raft envelope from the node; 0 for this node. */
+  silenceMsOf(node: NodeId): number {
+    return node === this.options.nodeId ? 0 : this.parts.clock.nowMs() - this.components.peers.lastHeardMs(node);
+  }
+
+  /** Whether other nodes are known to lead most of the data shards that have a replica here. */
+  isDisplaced(node: NodeId): boolean {
+    const groups = [...this.groups].filter(({ shardId }) => shardId !== systemShardId);
+    return 2 * groups.filter(({ leaderNode = node }) => leaderNode !== node).length > groups.length;
+  }
+
+  /** Whether the node's disk is slow or full. */
+  hasUnfitDisk(node: NodeId): boolean {
+    return this.components.disks.isUnfit(node);
   }
 
   private statusOf(only?: ShardId): NodeStatus {

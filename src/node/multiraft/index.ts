@@ -1,3 +1,4 @@
+export type { Program } from './administration/status.js';
 export type { SystemRecord, SystemShard } from './administration/system-shard.js';
 export * from './disks/delete-reserve.js';
 export * from './disks/disk-space-monitor.js';

@@ -53,16 +53,21 @@ function spreadAmong(
 const rankIn = (wanted: readonly string[], name: string): number =>
   wanted.includes(name) ? wanted.indexOf(name) : wanted.length;
 
+/** How much the options want leaders on the node. Lower is better. */
+export const leaderRankOf = (
+  { region = '', zone }: PlacementNode,
+  { leaderZones = [], leaderRegions = [] }: LeaderOptions,
+): number => rankIn(leaderRegions, region) * (leaderZones.length + 1) + rankIn(leaderZones, zone);
+
 /** The preferred leader of every shard. Each shard needs a replica on one of `nodes` at least. */
 export function spreadLeaders(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
-  { leaderZones = [], leaderRegions = [] }: LeaderOptions = {},
+  options: LeaderOptions = {},
 ): ReadonlyMap<ShardId, NodeId> {
   const sorted = [...nodes].sort((a, b) => (a.id < b.id ? -1 : 1));
   assert(new Set(nodes.map(({ id }) => id)).size === nodes.length, 'a node is given twice');
-  const rankOf = ({ region = '', zone }: PlacementNode): number =>
-    rankIn(leaderRegions, region) * (leaderZones.length + 1) + rankIn(leaderZones, zone);
+  const rankOf = (node: PlacementNode): number => leaderRankOf(node, options);
   const ranks = [...new Set(sorted.map(rankOf))].sort((a, b) => a - b);
   const leaders: (readonly [ShardId, NodeId])[] = [];
   let left: readonly PlacedShard[] = [...shards].sort((a, b) => a.shardId - b.shardId);

@@ -48,7 +48,7 @@ export type MapShard = {
    * feature level 13.
    */
   readonly evenLeader?: NodeId;
-  /** The epoch of the map in which this entry last changed. */
+  /** The epoch of the map in which this entry last changed. A change of `leadership` does not count. */
   readonly epoch: number;
   /**
    * The shard was split off as the upper half of shard `from`, in the map of `epoch`. Absent: it has existed since

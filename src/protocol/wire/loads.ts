@@ -19,6 +19,9 @@ export type ShardSize = {
   readonly bytes: number;
 };
 
+/** Where a node runs, and how many cores it may use there. */
+export type NodeMachine = { readonly hostname: string; readonly cores: number };
+
 /**
  * A node's work in the last `periodMs`. Reports are additive, so one that is too large for a message is sent as
  * several.
@@ -29,6 +32,9 @@ export type LoadReport = {
   readonly operations: number;
   /** The CPU time of all threads of the process. */
   readonly processorMs: number;
+  /** The time in which the event loop was not idle. From feature level 16, like `machine`. */
+  readonly eventLoopMs?: number;
+  readonly machine?: NodeMachine;
   readonly shards: readonly ShardWork[];
   /** The sizes of some of the shards that the node leads. Later reports cover the rest. */
   readonly sizes: readonly ShardSize[];

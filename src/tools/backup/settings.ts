@@ -25,10 +25,11 @@ export async function restoreSettings(client: RingraftClient, kept: KeptSettings
   const map = await fetchMap(client, managerMs);
   const { nodes, settings } = map;
   const unsaid = supports(levelOf(map), 'leadersByLoad') ? { leadersByLoad: true, autoSplit: false } : {};
+  const modes = supports(levelOf(map), 'packedLeaders') ? { leaders: 'spread', receivers: 'auto' } : {};
   const leaderZones = kept.leaderZones.filter((zone) => nodes.some((node) => node.zone === zone));
   const leaderRegions = kept.leaderRegions?.filter((region) => nodes.some((node) => node.region === region));
   const wanted: Readonly<Record<string, unknown>> = { ...kept, leaderZones, ...(leaderRegions && { leaderRegions }) };
-  const others = Object.entries({ leaderRegions: [], ...unsaid, ...keptSettings(settings) }).filter(
+  const others = Object.entries({ leaderRegions: [], ...unsaid, ...modes, ...keptSettings(settings) }).filter(
     ([name, value]) => name in wanted && JSON.stringify(wanted[name]) !== JSON.stringify(value),
   );
   const set: Partial<KeptSettings> = Object.fromEntries(others.map(([name]) => [name, wanted[name]]));

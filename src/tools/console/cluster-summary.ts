@@ -8,6 +8,7 @@ import { ClusterHealth } from '../../protocol/health/index.js';
 import {
   type ClusterMapAnswer,
   type ClusterView,
+  leadersViewOf,
   type MapBucket,
   type MapChange,
   type MapNode,
@@ -169,6 +170,7 @@ export function clusterNews(seen: Seen, words: FormatFinding): ClusterSummary {
   return {
     cluster: map.cluster,
     manager: view?.manager ?? null,
+    leaders: leadersViewOf(map).message,
     health: verdict.state,
     sentence: headlineOf(verdict),
     findings,

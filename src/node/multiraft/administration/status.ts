@@ -1,10 +1,12 @@
 /** Builds the status that a node reports about itself. */
+import { availableParallelism, hostname } from 'node:os';
 import { highest, type NodeId, type ReplicaId, type ShardId } from '../../../base/index.js';
 import {
   type ComparedDiskSpeed,
   isMoving,
   type MapShard,
   type NodeLatencies,
+  type NodeMachine,
   type NodeStatus,
   type PeerStatus,
   type ShardDetail,
@@ -128,7 +130,15 @@ const absentStatus = ({ shardId, replicaId, reason }: DamagedReplica): ShardStat
 });
 
 /** The id and resource usage of the process, as the operating system reports them. */
-export type Program = { readonly pid: number; readonly memory: NodeStatus['memory']; readonly processorMs?: number };
+export type Program = {
+  readonly pid: number;
+  readonly memory: NodeStatus['memory'];
+  /** The CPU time since the process started. */
+  readonly processorMs?: number;
+  /** The time since then in which the event loop was not idle. */
+  readonly eventLoopMs?: number;
+  readonly machine?: NodeMachine;
+};
 
 export const thisProgram: Program = {
   pid: process.pid,
@@ -140,6 +150,10 @@ export const thisProgram: Program = {
     const { user, system } = process.cpuUsage();
     return (user + system) / 1000;
   },
+  get eventLoopMs() {
+    return performance.eventLoopUtilization().active;
+  },
+  machine: { hostname: hostname(), cores: availableParallelism() },
 };
 
 export type StatusParts = {

@@ -57,6 +57,7 @@ export class Disks implements Fitness, TickTask {
 
   /** Whether a node reports a slow or full disk, and so should not lead. */
   isUnfit(node: NodeId): boolean {
+    if (node === this.parts.options.nodeId) return this.slow.isSlow || this.full.isFull;
     return this.parts.peers.isDiskSlow(node) === true || this.full.isFullOn(node);
   }
 

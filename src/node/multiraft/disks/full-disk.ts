@@ -2,11 +2,13 @@
  * Transfers leadership from a node whose disk is full to replicas that have free space. If none has, the node stays
  * leader to serve reads and deletes, and refuses all other writes.
  */
+
 import type { NodeId, ReplicaId } from '../../../base/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { TakeoverCandidates } from '../groups/takeover-candidates.js';
+import { heirFirst } from '../replicas/balance.js';
 import type { DiskSpaceMonitor } from './disk-space-monitor.js';
 
 export type FullDiskParts = {
@@ -48,7 +50,7 @@ export class FullDisk {
     if (roomier.isNew(raft.currentTerm)) group.whileFull = 'elsewhere';
     if (!roomier.isDue(nowMs)) return;
     const hasSpace = (id: ReplicaId): boolean => !this.isFullOn(nodes.get(id) as NodeId);
-    const next = roomier.candidates(group).find(hasSpace);
+    const next = heirFirst(group, roomier.candidates(group)).find(hasSpace);
     if (next === undefined) {
       group.whileFull = roomier.expected(group).some(hasSpace) ? 'elsewhere' : 'refused';
       roomier.lookAgain(nowMs);

@@ -98,6 +98,8 @@ export class Group {
   readonly snapshotProgress = new Map<ReplicaId, SnapshotProgress>();
   /** Whether this replica gave up leadership for its slow disk during a repair, and has not finished a repair since. */
   hasInterruptedRepair = false;
+  /** While leaders are packed: the node to which this replica hands its leadership, if that node can take it. */
+  heirNode: NodeId | undefined;
   /** The event loop's callback for applied entries, cached to avoid a closure per turn. */
   onApplied: ((applied: readonly AppliedEntry[]) => void) | undefined;
   /** The last configuration that was merged into `nodes`. */

@@ -3,14 +3,35 @@
  * alive and has caught up. Transfers are spread over several steps, so that a returning node is not flooded. A leader
  * first lets the receivers of its snapshots catch up, because the next leader would start them again.
  */
+
 import { type Logger, type NodeId, noReplica, type ReplicaId } from '../../../base/index.js';
+import { leadingNodeOf, successorOf } from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
+import type { LocalMap } from '../map/local-map.js';
 
 /** The maximum lag of a transfer's target. The transfer itself replicates the remaining entries. */
 const nearlyCaughtUpEntries = 64;
 
 /** The share of a node's replicas that one step may transfer, so that balancing takes as long with many shards as with few. */
 const sharePerStep = 1 / 16;
+
+/**
+ * Tells the replica on node `self` where the map wants the leader, and where next. The system shard has its own preferred
+ * node, but fails over with the others, because its leader must name the successor.
+ */
+export function followPreferences(group: Group, maps: Pick<LocalMap, 'current' | 'shard'>, self: NodeId): void {
+  group.preferredNode = maps.shard(group.shardId)?.replicas[0]?.nodeId ?? group.preferredNode;
+  const [leading, successor] = [leadingNodeOf(maps.current), successorOf(maps.current)];
+  group.heirNode = leading === self ? successor : leading;
+  if (successor === undefined) group.raft.setElectionPriority('normal');
+  else group.raft.setElectionPriority(self === leading || self === successor ? 'high' : 'low');
+}
+
+/** Puts the candidate on the group's `heirNode` first, so that packed leaders stay together. */
+export function heirFirst({ heirNode, nodes }: Group, candidates: readonly ReplicaId[]): readonly ReplicaId[] {
+  if (heirNode === undefined) return candidates;
+  return candidates.toSorted((a, b) => Number(nodes.get(b) === heirNode) - Number(nodes.get(a) === heirNode));
+}
 
 /** A leader accepts no writes while it waits for the target, so the target must be responsive and nearly caught up. */
 function mayTakeOver({ raft }: Group, replica: ReplicaId): boolean {
@@ -44,8 +65,8 @@ export function balanceLeaders(
 }
 
 /**
- * Transfers this node's leaderships to fit nodes, preferring the node with the fewest leaders. Returns the affected
- * groups. A group without a fit candidate keeps its leader.
+ * Transfers this node's leaderships to fit nodes, preferring the heir and then the node with the fewest leaders.
+ * Returns the affected groups. A group without a fit candidate keeps its leader.
  */
 export function giveUpLeading(
   groups: Iterable<Group>,
@@ -67,7 +88,7 @@ export function giveUpLeading(
       return isFit ? [{ replica, node }] : [];
     });
     const candidates = heirs.sort((a, b) => ledBy(a.node) - ledBy(b.node)).map(({ replica }) => replica);
-    const target = transferTurns.start(raft, candidates, nowMs);
+    const target = transferTurns.start(raft, heirFirst(group, candidates), nowMs);
     const heir = heirs.find(({ replica }) => replica === target);
     if (heir === undefined) return false;
     handOverTries.note(raft.currentTerm, nowMs);
@@ -78,8 +99,8 @@ export function giveUpLeading(
 }
 
 /**
- * Transfers every leadership to the most up-to-date follower, and to an unfit one only if there is no other. Returns
- * the number of transfers started.
+ * Transfers every leadership to the heir or the most up-to-date follower, and to an unfit one only if there is no
+ * other. Returns the number of transfers started.
  */
 export function handOverAll(
   groups: Iterable<Group>,
@@ -102,7 +123,7 @@ export function handOverAll(
     const ready = candidates.filter((id) => unfitness(id) === 0 && mayTakeOver(group, id));
     // Only equally good candidates take turns. An earlier timeout is no reason to prefer a follower that is unfit or
     // behind.
-    const asked = ready.length > 0 ? ready : candidates.slice(0, 1);
+    const asked = ready.length > 0 ? heirFirst(group, ready) : candidates.slice(0, 1);
     if (group.transferTurns.start(raft, asked, nowMs) !== undefined) started++;
   }
   return started;

@@ -11,6 +11,7 @@
  * 4. A map that places a replica here is on disk before the replica exists. A restart with an older map would find
  *    invariant 1 met, and remove a voter.
  */
+
 import {
   type Clock,
   type Logger,
@@ -39,6 +40,7 @@ import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn, type LocalMap } from '../map/local-map.js';
+import { followPreferences } from './balance.js';
 import { Claims } from './claims.js';
 import type { DirectoryLevel } from './directory-level.js';
 import { checkDispensable, reportOf, stepTowards } from './membership.js';
@@ -148,7 +150,7 @@ export class Replicas {
       this.options,
     );
     for (const group of dormant) this.halves.addDormant(group);
-    for (const group of opened) this.parts.groups.add(group);
+    for (const group of opened) this.add(group);
     for (const replica of damaged) this.repair.add(replica);
   }
 
@@ -198,9 +200,15 @@ export class Replicas {
     };
   }
 
+  private add(group: Group): void {
+    const { groups, maps, options } = this.parts;
+    followPreferences(group, maps, options.nodeId);
+    groups.add(group);
+  }
+
   private begin(group: Group): void {
     const { groups, logger } = this.parts;
-    groups.add(group);
+    this.add(group);
     logger.info({ shardId: group.shardId, replicaId: group.replicaId }, 'started a new replica');
     groups.mark(group);
   }
@@ -217,10 +225,7 @@ export class Replicas {
   adopt(map: ClusterMap): boolean {
     const { maps, groups } = this.parts;
     if (!maps.adopt(map)) return false;
-    for (const group of groups) {
-      const preferred = maps.shard(group.shardId)?.replicas[0]?.nodeId;
-      if (preferred !== undefined) group.preferredNode = preferred;
-    }
+    for (const group of groups) followPreferences(group, maps, this.parts.options.nodeId);
     this.removeObsolete();
     return true;
   }

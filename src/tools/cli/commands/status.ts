@@ -9,6 +9,8 @@ import {
   clusterIdOf,
   isFenced,
   type LastBackup,
+  type LeadersView,
+  leadersViewOf,
   type MemoryParts,
   type NodeCondition,
   type NodeStatus,
@@ -175,6 +177,7 @@ type Found = {
   readonly findings: readonly Finding[];
   /** The number of shards without a leader. */
   readonly leaderless: number;
+  readonly leaders: LeadersView;
   /** Lost majorities, and the remaining steps of a forced recovery. Absent if there are none. */
   readonly recovery?: readonly (RecoveryFinding & { readonly message: string })[];
   /** Null if no backup is recorded. Absent if no responding node knows. */
@@ -240,6 +243,7 @@ async function look(context: Context): Promise<Seen> {
     verdict,
     findings,
     leaderless,
+    leaders: leadersViewOf(map),
     ...(recovery.length > 0 && {
       recovery: recovery.map((finding) => ({ ...finding, message: findingText(finding) })),
     }),
@@ -369,6 +373,7 @@ function drawn({ found, conditions }: Seen, { withShards, withMemory }: Wanted, 
     `cluster ${cluster}, ${led}\n`,
     drawNodes(nodes, conditions, colors),
     withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
+    `leaders: ${found.leaders.message}\n`,
     engineLine(nodes),
     found.clusterId === null ? '' : `cluster id: ${found.clusterId}\n`,
     withShards ? drawShards(shards, colors) : '',

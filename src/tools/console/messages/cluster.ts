@@ -71,6 +71,8 @@ export type ClusterSummary = {
   readonly cluster: string;
   /** Null if no manager responds. */
   readonly manager: string | null;
+  /** Whether leaders are packed or spread, and why, as in `kvctl status`. */
+  readonly leaders: string;
   readonly health: 'healthy' | 'degraded' | 'down';
   /** The verdict in words, as in `kvctl status`. */
   readonly sentence: string;

@@ -79,7 +79,12 @@ export function ClusterView(looks: Polls) {
         <Ring cluster={cluster} />
         <Traffic samples={samples} />
       </div>
-      <NodesTable nodes={cluster.nodes} manager={isStale ? null : cluster.manager} isStale={isStale} />
+      <NodesTable
+        nodes={cluster.nodes}
+        leaders={cluster.leaders}
+        manager={isStale ? null : cluster.manager}
+        isStale={isStale}
+      />
       <BusyKeys {...cluster.busy} />
       {cluster.lately.length === 0 ? null : <Lately lately={cluster.lately} />}
     </>

@@ -1,5 +1,7 @@
 /** A manager on a virtual clock, with fake node liveness and a fake system shard. */
+
 import { type NodeId, type ShardId, seededRandom } from '../../../../src/base/index.js';
+import type { RaftSight } from '../../../../src/node/cluster/leaders/leader-mode.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
 import { isMoving, movesInFlight } from '../../../../src/node/cluster/planning.js';
 import { clusterView } from '../../../../src/node/cluster/views.js';
@@ -17,6 +19,7 @@ export class Fixture {
   readonly fatal: unknown[] = [];
   readonly system = new FakeSystem();
   onStatusRequest: (node: NodeId, shardId: ShardId) => void = () => {};
+  readonly raftSight: RaftSight = { silenceMsOf: () => 0, isDisplaced: () => false, hasUnfitDisk: () => false };
   manager = undefined as unknown as Manager;
 
   private constructor(readonly watch: FakeWatch) {}
@@ -35,6 +38,7 @@ export class Fixture {
       clock,
       logger: silentLogger,
       watch,
+      raftSight: this.raftSight,
       bus: { maxPayloadBytes: 2 ** 20 },
       requestStatus: (node: NodeId, id: ShardId) => this.onStatusRequest(node, id),
       onFatal: (error: unknown) => void this.fatal.push(error),

@@ -32,7 +32,7 @@ class Fixture {
       clock,
       map: () => this.map,
       takeWork: () => this.meter.take(),
-      processorMs: () => this.processorMs,
+      program: () => this,
       ledShards: () => new Set(this.map.shards.map(({ id }) => id)),
       bytesOf: async ({ id }) => {
         this.measured++;

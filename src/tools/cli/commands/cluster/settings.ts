@@ -1,4 +1,5 @@
 /** kvctl cluster settings: shows the cluster settings. */
+import { supports } from '../../../../base/index.js';
 import { fetchView } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';
@@ -19,7 +20,9 @@ export const settings: Command = {
       return exitCodes.ok;
     }
     const usual = { ...(level && { level: 0 }), ...(load && { leadersByLoad: true, autoSplit: false }) };
-    const shown = { ...usual, ...(replication !== undefined && { replication }), ...settings };
+    const modes =
+      level && supports(level.highest, 'packedLeaders') && ({ leaders: 'spread', receivers: 'auto' } as const);
+    const shown = { ...usual, ...modes, ...(replication !== undefined && { replication }), ...settings };
     const rows = settingRows(shown).map(({ name, value, meaning }) => [name, value, meaning]);
     const columns = [{ name: 'SETTING' }, { name: 'VALUE' }, { name: '' }];
     await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));

@@ -1,0 +1,118 @@
+/**
+ * The manager's duty to keep `ClusterMap.leadership` current: it packs and spreads leaders, and replaces a leading node
+ * that has failed. Elections never wait for it. It follows them, so that the shards stay where they went.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { Clock, NodeId } from '../../../base/index.js';
+import {
+  type ClusterMap,
+  isMoving,
+  type Leadership,
+  leadersViewOf,
+  leadingNodeOf,
+  mayPackLeaders,
+  successorOf,
+} from '../../../protocol/wire/index.js';
+import { type ChangeDraft, shardsPerChange } from '../map-keeper.js';
+import type { NodeWatch } from '../node-watch.js';
+import { leadersToSpread, receivers } from '../planning.js';
+import type { ShardLoads } from '../shard-loads.js';
+import { choosePacking, type Fitness, holdersOf, packedOn } from './packing.js';
+import { Saturation } from './saturation.js';
+
+/** The time that a running node has to take its shards. It allows for one failed transfer and its backoff. */
+const maxDisplacedMs = 10_000;
+/** A node that did not take them counts as impaired for this long. */
+const probationMs = 60_000;
+
+/** What the manager's node sees through its own Raft groups, which is earlier than gossip. */
+export type RaftSight = {
+  /** The time since the last message from the node; 0 for this node. */
+  silenceMsOf(node: NodeId): number;
+  /** Whether other nodes are known to lead most of the data shards that have a replica here. */
+  isDisplaced(node: NodeId): boolean;
+  /** Whether the node's disk is slow or full. */
+  hasUnfitDisk(node: NodeId): boolean;
+};
+
+export type LeaderModeParts = {
+  readonly clock: Pick<Clock, 'nowMs'>;
+  readonly watch: NodeWatch;
+  readonly raftSight: RaftSight;
+  readonly loads: ShardLoads;
+};
+
+export class LeaderMode {
+  private readonly saturation: Saturation;
+  private displaced: { readonly node: NodeId; readonly sinceMs: number } | undefined;
+  private readonly probationEndsMs = new Map<NodeId, number>();
+
+  constructor(private readonly parts: LeaderModeParts) {
+    this.saturation = new Saturation(parts.clock, parts.loads);
+  }
+
+  /** Whether the leading node has failed, so that `next` should not wait for the manager's next step. */
+  isUrgent(map: ClusterMap): boolean {
+    const node = leadingNodeOf(map);
+    const fitness = node && this.fitnessOf(map, node, 'leader');
+    return fitness === 'gone' || fitness === 'silent';
+  }
+
+  /** Drafts the next change, if one is needed. `isIdle`: no replica is moving or waits to. */
+  next(map: ClusterMap, isIdle: boolean): ChangeDraft | undefined {
+    if (map.leadership === undefined && !mayPackLeaders(map)) return undefined;
+    this.checkProgress(leadingNodeOf(map));
+    const leadership = this.wanted(map, isIdle);
+    if (leadership === undefined) return undefined;
+    const isPacked = leadership.mode === 'packed';
+    const shards = changedShards(map, leadership).slice(0, shardsPerChange);
+    if (shards.length === 0 && isDeepStrictEqual(leadership, map.leadership)) return undefined;
+    const summary = `leaders are ${leadersViewOf({ ...map, leadership }).message}`;
+    return { kind: isPacked ? 'leadersPacked' : 'leadersSpread', summary, leadership, shards };
+  }
+
+  private wanted(map: ClusterMap, isIdle: boolean): Leadership | undefined {
+    const byLoad = this.saturation.check(map);
+    if (!mayPackLeaders(map)) return { mode: 'spread', reason: 'setting' };
+    if (byLoad !== undefined) return byLoad;
+    const chosen = choosePacking(map, (node, role) => this.fitnessOf(map, node, role));
+    if (isIdle || chosen.mode === 'spread') return chosen;
+    // A rebalancing takes replicas from one node after the other. Following it would move every leader several times.
+    if (map.leadership?.mode !== 'packed') return undefined;
+    const isLeading = ({ id }: { readonly id: NodeId }): boolean => id === leadingNodeOf(map);
+    const hasLostReplica = receivers(map).some(isLeading) && !holdersOf(map).complete.some(isLeading);
+    return hasLostReplica ? { mode: 'spread', reason: 'replicas' } : chosen;
+  }
+
+  /** Notices a leading node that runs but cannot lead, for example because its disk hangs or was emptied. */
+  private checkProgress(node: NodeId | undefined): void {
+    const nowMs = this.parts.clock.nowMs();
+    for (const [id, endsMs] of this.probationEndsMs) if (nowMs >= endsMs) this.probationEndsMs.delete(id);
+    if (node === undefined || !this.parts.raftSight.isDisplaced(node)) this.displaced = undefined;
+    else if (this.displaced?.node !== node) this.displaced = { node, sinceMs: nowMs };
+    else if (nowMs - this.displaced.sinceMs >= maxDisplacedMs) this.probationEndsMs.set(node, nowMs + probationMs);
+  }
+
+  private fitnessOf(map: ClusterMap, node: NodeId, role: 'leader' | 'successor'): Fitness {
+    const { watch, raftSight } = this.parts;
+    const { state } = watch.sightOf(node);
+    if (state === 'dead' || state === 'left') return 'gone';
+    if (state !== 'alive' || raftSight.silenceMsOf(node) > 2 * map.raft.voteHoldMs) {
+      // A short pause costs no node its role, unless elections have already taken its shards.
+      const keepsRole =
+        role === 'leader' ? node === leadingNodeOf(map) && !raftSight.isDisplaced(node) : node === successorOf(map);
+      if (!keepsRole) return 'silent';
+    }
+    return raftSight.hasUnfitDisk(node) || this.probationEndsMs.has(node) ? 'impaired' : 'fit';
+  }
+}
+
+function changedShards(map: ClusterMap, leadership: Leadership): ClusterMap['shards'] {
+  const { shards } = map;
+  if (leadership.mode === 'packed')
+    return shards.map((shard) => packedOn(shard, leadership.node)).filter((shard, at) => shard !== shards[at]);
+  // The usual balancing waits until no replica moves, which may take hours.
+  return map.leadership?.mode === 'packed'
+    ? leadersToSpread({ ...map, shards: shards.filter((shard) => !isMoving(shard)) })
+    : [];
+}

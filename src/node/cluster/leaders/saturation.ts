@@ -1,0 +1,73 @@
+/**
+ * The load rule of `leaders=auto`.
+ *
+ * Invariants:
+ * 1. Leaders are spread only after the leading node's event loop was saturated for `spreadAfterMs` without a break, and
+ *    only if another node has a core of its own. On shared cores, spreading merely makes the batches smaller.
+ * 2. They are packed again only after `packAfterMs` at less than half the rate that saturated the node. That rate is
+ *    in the map, so a new manager does not pack under the same load either.
+ */
+import { type Clock, lowest, type NodeId } from '../../../base/index.js';
+import { leaderRankOf } from '../../../protocol/ring/index.js';
+import { type ClusterMap, type Leadership, leadingNodeOf, type MapNode } from '../../../protocol/wire/index.js';
+import type { ShardLoads } from '../shard-loads.js';
+import { holdersOf } from './packing.js';
+
+const spreadAfterMs = 120_000;
+const packAfterMs = 600_000;
+const saturatedShare = 0.9;
+const calmShare = 0.5;
+/** Below this rate a node is busy with background work, of which spreading would not relieve it. */
+const minPerSecond = 20;
+
+export class Saturation {
+  /** Since when the load has called for leaving this state. */
+  private streak: { readonly state: string; readonly sinceMs: number } | undefined;
+
+  constructor(
+    private readonly clock: Pick<Clock, 'nowMs'>,
+    private readonly loads: Pick<ShardLoads, 'operationsPerSecond' | 'eventLoopShareOf' | 'machineOf'>,
+  ) {}
+
+  /** Returns the spread state if the load calls for it. Call it about once a second. */
+  check(map: ClusterMap): Leadership | undefined {
+    const { leadership, settings, nodes } = map;
+    const { operationsPerSecond } = this.loads;
+    const isAuto = settings.leaders === 'auto';
+    if (isAuto && leadership?.mode === 'spread' && leadership.reason === 'load') {
+      const isCalm =
+        operationsPerSecond < calmShare * leadership.operationsPerSecond &&
+        !nodes.some(({ id }) => this.isSaturated(id));
+      return this.lastedMs('spread', isCalm) < packAfterMs ? leadership : undefined;
+    }
+    const node = leadingNodeOf(map);
+    const isOverloaded = isAuto && node !== undefined && this.isSaturated(node) && operationsPerSecond >= minPerSecond;
+    if (this.lastedMs(`packed ${node}`, isOverloaded) < spreadAfterMs || node === undefined) return undefined;
+    return this.canBeRelieved(map, node) ? { mode: 'spread', reason: 'load', operationsPerSecond } : undefined;
+  }
+
+  private lastedMs(state: string, holds: boolean): number {
+    const nowMs = this.clock.nowMs();
+    if (!holds || this.streak?.state !== state) this.streak = { state, sinceMs: nowMs };
+    return nowMs - this.streak.sinceMs;
+  }
+
+  private isSaturated(node: NodeId): boolean {
+    return this.loads.eventLoopShareOf(node) >= saturatedShare;
+  }
+
+  private canBeRelieved(map: ClusterMap, leading: NodeId): boolean {
+    const hostOf = (node: NodeId): string | undefined =>
+      map.nodes.find(({ id }) => id === node)?.host ?? this.loads.machineOf(node)?.hostname;
+    const sharing = map.nodes.filter(({ id }) => hostOf(id) === hostOf(leading)).length;
+    const hasOwnCore = (node: NodeId): boolean => {
+      const machine = this.loads.machineOf(node);
+      // On a shared machine, NATS and the storage engines need a core too.
+      return machine !== undefined && (hostOf(node) !== hostOf(leading) || machine.cores > sharing);
+    };
+    const rankOf = (node: MapNode): number => leaderRankOf(node, map.settings);
+    const { all } = holdersOf(map);
+    const bestRank = lowest(all.map(rankOf));
+    return all.some((node) => node.id !== leading && rankOf(node) === bestRank && hasOwnCore(node.id));
+  }
+}

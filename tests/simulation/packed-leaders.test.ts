@@ -1,0 +1,107 @@
+/** Packed leaders on a simulated cluster: who wins each election, when, and what the map says afterwards. */
+import test from '#ava';
+import { systemShardId } from '../../src/base/index.js';
+import { leadersViewOf, leadingNodeOf, successorOf } from '../../src/protocol/wire/index.js';
+import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
+import { usualRaft } from './scenario.js';
+import type { SimNode } from './sim-node.js';
+
+const packed = { seeds: [1], shards: 6, management: { leaders: 'auto', downAfterMs: 600_000 } } as const;
+
+/** The winners of the data shards' elections from now on. */
+function recordWinners({ cluster }: ClusterScenario): string[] {
+  const winners: string[] = [];
+  cluster.onElection = (node, shardId) => {
+    if (shardId !== systemShardId) winners.push(node);
+  };
+  return winners;
+}
+
+const allBy = (node: string | undefined): readonly unknown[] => new Array(packed.shards).fill(node);
+const leadersOf = (s: ClusterScenario): readonly string[] =>
+  [...new Set(s.map.shards.map(({ id }) => s.cluster.leaderOf(id)?.id ?? 'none'))].sort();
+
+test(
+  'a new cluster elects one node, and follows the setting under load',
+  clusterScenario(packed, async (t, s) => {
+    const winners = recordWinners(s);
+    await s.begin();
+    t.deepEqual(winners, allBy('n1'));
+    s.startWorkload({ thinkMs: 100 });
+    await s.ask({ op: 'settings', set: { leaders: 'spread' } });
+    await s.until(() => leadersOf(s).join() === 'n1,n2,n3', 3000, 'leaders are spread');
+    await s.ask({ op: 'settings', set: { leaders: 'packed', minShards: 8 } });
+    await s.until(() => s.map.shards.length === 8 && leadersOf(s).join() === 'n1', 8000, 'leaders are packed');
+  }),
+);
+
+const outages: Record<string, { readonly begin: (node: SimNode) => unknown; readonly maxMs: number }> = {
+  stops: { begin: (node) => node.stop(), maxMs: 100 },
+  dies: { begin: (node) => node.crash(false), maxMs: 1.5 * usualRaft.voteHoldMs },
+  freezes: { begin: (node) => node.life?.pause(), maxMs: 1.2 * usualRaft.electionTimeoutMs },
+};
+
+for (const [name, { begin, maxMs }] of Object.entries(outages)) {
+  test(
+    `when the leading node ${name}, its successor takes every shard and keeps them`,
+    clusterScenario(packed, async (t, s) => {
+      await s.begin();
+      // Each node has its turn, and so has the manager.
+      for (const _ of s.cluster.founders) {
+        const [node, successor] = [s.node(leadingNodeOf(s.map) as string), successorOf(s.map)];
+        const winners = recordWinners(s);
+        begin(node);
+        await s.until(() => winners.length === packed.shards, maxMs, 'every shard has a new leader');
+        await s.until(() => leadingNodeOf(s.map) === successor, 400, 'the map names the successor');
+        await s.run(200);
+        node.life?.resume();
+        node.start();
+        await s.run(1500);
+        await s.rest('the node is back');
+        t.deepEqual(winners, allBy(successor));
+      }
+    }),
+  );
+}
+
+test(
+  'a successor that lacks entries does not hold up the elections, and gets the shards afterwards',
+  clusterScenario(packed, async (t, s) => {
+    await s.begin();
+    s.cluster.network.cut('n1', 'n2', Number.POSITIVE_INFINITY);
+    await s.fill(12);
+    const winners = recordWinners(s);
+    s.node('n1').crash(false);
+    s.mend();
+    await s.until(() => winners.length === packed.shards, 1.5 * usualRaft.voteHoldMs + 50, 'every shard has a leader');
+    t.true(winners.includes('n3'));
+    await s.until(() => leadersOf(s).join() === 'n2', 2000, 'the successor leads');
+  }),
+);
+
+test(
+  'a leading node whose disk hangs is replaced, although it gossips',
+  clusterScenario(packed, async (t, s) => {
+    await s.begin();
+    s.node('n1').machine.weather.hangsUntilMs = s.world.nowMs + 16_000;
+    await s.put('key', 'value');
+    await s.until(() => leadingNodeOf(s.map) === 'n2', 13_000, 'the map names the successor');
+    await s.rest('the disk is back');
+    t.deepEqual(leadersOf(s), ['n2']);
+  }),
+);
+
+test(
+  'a fourth node spreads the leaders, and a drain packs them again, each in one change',
+  clusterScenario({ ...packed, spares: 1 }, async (t, s) => {
+    await s.begin();
+    s.node('n4').start();
+    await s.rest('n4 has joined', 60_000, () => s.map.nodes.length === 4);
+    t.like(leadersViewOf(s.map), { mode: 'spread', reason: 'replicas' });
+    t.deepEqual(leadersOf(s), ['n1', 'n2', 'n3', 'n4']);
+    await s.ask({ op: 'drain', node: 'n1' });
+    await s.rest('n1 is drained');
+    t.deepEqual(leadersOf(s), ['n2']);
+    t.is(s.changesOf('leadersPacked').filter(({ shards = [] }) => shards.length > 0).length, 1);
+  }),
+);

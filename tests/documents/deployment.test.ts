@@ -21,10 +21,22 @@ const root = mkdtempSync(join(tmpdir(), 'ringraft-deployment-'));
 const keys = join(root, 'keys');
 const running: ChildProcess[] = [];
 
-type Machine = { readonly name: string; readonly node: string; readonly port: number; readonly routePort: number };
-const ports = await freePorts(6);
+type Machine = {
+  readonly name: string;
+  readonly node: string;
+  readonly port: number;
+  readonly routePort: number;
+  readonly leafPort: number;
+};
+const ports = await freePorts(9);
 const machines = [1, 2, 3].map(
-  (at): Machine => ({ name: `ring-${at}`, node: `n${at}`, port: ports[at - 1] ?? 0, routePort: ports[at + 2] ?? 0 }),
+  (at): Machine => ({
+    name: `ring-${at}`,
+    node: `n${at}`,
+    port: ports[at - 1] ?? 0,
+    routePort: ports[at + 2] ?? 0,
+    leafPort: ports[at + 5] ?? 0,
+  }),
 );
 
 const kvctl = (...args: string[]): Promise<RunResult> =>
@@ -46,7 +58,7 @@ function start(program: string, args: readonly string[], place: string, env: Nod
 }
 
 /** Sets up the files that the page copies to a machine, and the file that it writes there. */
-function layOut({ name, port, routePort }: Machine): void {
+function layOut({ name, port, routePort, leafPort }: Machine): void {
   const etc = join(root, name);
   const nats = join(etc, 'nats');
   mkdirSync(nats, { recursive: true });
@@ -54,7 +66,7 @@ function layOut({ name, port, routePort }: Machine): void {
   for (const file of ['server.pem', 'server-key.pem', 'ca.pem']) cpSync(join(keys, file), join(nats, file));
   for (const file of ['node.nk', 'ca.pem']) cpSync(join(keys, file), join(etc, 'ringraft', file));
   const users = readFileSync(join(keys, 'nats-server.conf'), 'utf8').replaceAll(keys, nats);
-  writeFileSync(join(nats, 'nats-server.conf'), users);
+  writeFileSync(join(nats, 'nats-server.conf'), users.replace('0.0.0.0:7422', `127.0.0.1:${leafPort}`));
   let own = /```nginx\n([^`]*)```/.exec(page)?.[1] ?? '';
   own = own.replace('server_name: "ring-1"', `server_name: "${name}"`).replaceAll('/etc/nats', nats);
   own = own.replace('0.0.0.0:6222', `127.0.0.1:${routePort}`);
@@ -62,6 +74,7 @@ function layOut({ name, port, routePort }: Machine): void {
   writeFileSync(join(etc, 'nats-server.conf'), `${own}listen: "127.0.0.1:${port}"\n`);
   const config = JSON.parse(readFileSync(join(keys, 'cluster.config.json'), 'utf8'));
   config.nats.servers = [`tls://127.0.0.1:${port}`];
+  config.jetstreamLeafServers = machines.map((each) => `tls://127.0.0.1:${each.leafPort}`);
   writeFileSync(join(etc, 'ringraft', 'cluster.config.json'), JSON.stringify(config));
 }
 

@@ -17,9 +17,9 @@ import { connectNats } from '../../src/protocol/transport/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { collect } from '../support/kv-checks.js';
 import type { RunResult } from '../support/kvctl.js';
-import { findNatsBinary, freePort } from '../support/nats-server.js';
+import { findNatsBinary } from '../support/nats-server.js';
 import { publishVerdict, subscribeVerdict } from '../support/permission-verdicts.js';
-import { SecureCluster } from '../support/secure-cluster.js';
+import { freePortWithLeaf, SecureCluster } from '../support/secure-cluster.js';
 import { until } from '../support/until.js';
 
 const apps = ['--app', 'shop:orders', '--app', 'web:carts.web.>', '--app', 'leaver:orders'];
@@ -397,10 +397,13 @@ t.test('an added application can connect, and a removed one is disconnected', as
 
 t.test('users that are removed are out after a reload, whatever was changed before', async (t) => {
   const place = join(root, 'moved');
-  const serverPort = await freePort();
+  const serverPort = await freePortWithLeaf();
   const init = async (...args: string[]): Promise<string> => {
     const { code, stdout, stderr } = await kvctl('init', '--secure', place, ...args);
     t.equal(code, 0, stderr);
+    // No flag of nats-server keeps the leafnode port on the loopback interface.
+    const path = join(place, 'nats-server.conf');
+    writeFileSync(path, readFileSync(path, 'utf8').replace('  listen: "0.0.0.0', '  listen: "127.0.0.1'));
     return stdout.toString();
   };
   await init('--port', String(serverPort), '--app', 'first:orders', '--app', 'second:orders', '--app', 'third:orders');

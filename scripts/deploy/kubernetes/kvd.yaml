@@ -1,5 +1,5 @@
 # Three nodes of a Ringraft cluster, for an existing NATS service at nats:4222, with its leafnode port at nats:7422.
-# If NATS has logins, that port needs its own: see docs/jetstream-kv.md#the-leaf-connection.
+# If NATS has logins, that port needs its own: see docs/deployment.md#the-leaf-link.
 # docs/deployment.md says what to change.
 apiVersion: v1
 kind: ConfigMap

@@ -12,7 +12,7 @@ import type { NetnsHost, NetnsPlan } from './netns-plan.js';
 import { hostTable, type LocalLink, queueLines, type RoutedLink, routerTable } from './netns-rules.js';
 import { brokerOf, type Link, type LinkEffect, type LinkFault } from './types.js';
 
-type Port = { readonly node: string; readonly clientPort: number };
+type Port = { readonly node: string; readonly clientPort: number; readonly leafPort?: number };
 
 const linksOf = (nodes: readonly string[]): readonly Link[] =>
   nodes.flatMap((node) => [
@@ -58,7 +58,7 @@ class NetnsBackEnd implements LinkBackEnd {
       const local: readonly LocalLink[] = shapes
         .filter(({ from, to }) => from === node || to === node)
         .map(({ to, shape }) => ({ direction: to === node ? 'toNode' : 'toBroker', shape }));
-      await this.replaceTable(namespace, hostTable(local, this.clientPortOf(node)));
+      await this.replaceTable(namespace, hostTable(local, this.brokerPortsOf(node)));
     }
     for (const [device, lines] of queueLines(routed)) await this.replaceQueues(device, lines.join('\n'));
   }
@@ -92,7 +92,7 @@ class NetnsBackEnd implements LinkBackEnd {
       await this.run(['tc', '-n', this.plan.router, 'qdisc', 'delete', 'dev', device, 'root']);
     }
     for (const name of [this.plan.router, ...this.plan.hosts.map(({ namespace }) => namespace)]) {
-      await this.replaceTable(name, hostTable([], 0));
+      await this.replaceTable(name, hostTable([], []));
     }
   }
 
@@ -105,10 +105,10 @@ class NetnsBackEnd implements LinkBackEnd {
     return netnsHost(this.plan, node ?? endpoint);
   }
 
-  private clientPortOf(node: string): number {
-    const port = this.ports.find((each) => each.node === node)?.clientPort;
-    if (port === undefined) throw new RingraftError('BAD_REQUEST', `the client port of ${node} is not known`);
-    return port;
+  private brokerPortsOf(node: string): readonly number[] {
+    const ports = this.ports.find((each) => each.node === node);
+    if (ports === undefined) throw new RingraftError('BAD_REQUEST', `the client port of ${node} is not known`);
+    return ports.leafPort === undefined ? [ports.clientPort] : [ports.clientPort, ports.leafPort];
   }
 
   private routed({ from, to, shape }: ShapedLinkState): RoutedLink {
@@ -128,7 +128,9 @@ class NetnsBackEnd implements LinkBackEnd {
 
   private localFilter({ from, to }: Link): readonly string[] {
     const { node } = this.hostOf(from === brokerOf(to) ? to : from);
-    return ['dport', '=', `:${this.clientPortOf(node)}`];
+    return this.brokerPortsOf(node)
+      .flatMap((port) => ['or', 'dport', '=', `:${port}`])
+      .slice(1);
   }
 
   /** Whether the kernel has netem. The only way to find out is to try it. */

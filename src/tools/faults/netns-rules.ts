@@ -36,12 +36,12 @@ export const routerTable = (links: readonly RoutedLink[]): string =>
     }),
   );
 
-export const hostTable = (links: readonly LocalLink[], clientPort: number): string =>
+export const hostTable = (links: readonly LocalLink[], brokerPorts: readonly number[]): string =>
   filterTable(
     links.flatMap(({ direction, shape }) => {
       const drop = dropOf(shape);
-      const port = direction === 'toNode' ? 'sport' : 'dport';
-      return drop === undefined ? [] : [`-A INPUT -i lo -p tcp --${port} ${clientPort} ${drop}`];
+      const side = direction === 'toNode' ? 'sport' : 'dport';
+      return drop === undefined ? [] : brokerPorts.map((port) => `-A INPUT -i lo -p tcp --${side} ${port} ${drop}`);
     }),
   );
 

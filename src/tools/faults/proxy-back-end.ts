@@ -1,6 +1,6 @@
 /**
- * The back end that shapes links with TCP proxies: one for each pair of brokers, and one between each node and its
- * broker.
+ * The back end that shapes links with TCP proxies: one for each pair of brokers, and one between each node and each
+ * port of its broker. Proxies between the same endpoints share their links, and so their faults and bandwidth.
  */
 import type { Clock, Random } from '../../base/index.js';
 import type { LinkBackEnd, ShapedLinkState } from './link-back-end.js';
@@ -19,13 +19,17 @@ export type ProxiedPair = {
 
 const loopback = '127.0.0.1';
 
-type PairState = { readonly proxy: LinkProxy; readonly links: readonly (Link & { readonly line: ShapedLink })[] };
+type Line = Link & { readonly line: ShapedLink };
+type PairState = { readonly proxy: LinkProxy; readonly links: readonly Line[] };
 
 class ProxyBackEnd implements LinkBackEnd {
   readonly links: readonly Link[];
 
-  constructor(private readonly pairs: readonly PairState[]) {
-    this.links = pairs.flatMap(({ links }) => links.map(({ from, to }) => ({ from, to })));
+  constructor(
+    private readonly pairs: readonly PairState[],
+    private readonly lines: readonly Line[],
+  ) {
+    this.links = this.lines.map(({ from, to }) => ({ from, to }));
   }
 
   /** A proxy supports every effect. */
@@ -33,8 +37,8 @@ class ProxyBackEnd implements LinkBackEnd {
 
   async apply(shapes: readonly ShapedLinkState[]): Promise<void> {
     // All shapes are set first, so that no proxy dials through a half-applied partition.
-    const changed = this.pairs.filter(({ links }) => links.map((link) => setShape(link, shapes)).some(Boolean));
-    for (const { proxy } of changed) proxy.reshape();
+    const changed = this.lines.filter((link) => setShape(link, shapes));
+    for (const { proxy, links } of this.pairs) if (links.some((link) => changed.includes(link))) proxy.reshape();
   }
 
   async reset(wanted: readonly Link[]): Promise<number> {
@@ -47,24 +51,22 @@ class ProxyBackEnd implements LinkBackEnd {
   }
 }
 
-function setShape(link: Link & { readonly line: ShapedLink }, shapes: readonly ShapedLinkState[]): boolean {
+function setShape(link: Line, shapes: readonly ShapedLinkState[]): boolean {
   const shape = shapes.find((each) => isSameLink(each, link))?.shape;
   if (shape === undefined || isSameShape(shape, link.line.shape)) return false;
   link.line.setShape(shape);
   return true;
 }
 
-async function openPair({ from, to, listenPort, targetPort }: ProxiedPair, clock: Clock, random: Random) {
-  const [forward, backward] = [new ShapedLink(random), new ShapedLink(random)];
+async function openPair(
+  { listenPort, targetPort }: ProxiedPair,
+  forward: Line,
+  backward: Line,
+  clock: Clock,
+): Promise<PairState> {
   const options = { listenHost: loopback, listenPort, target: { host: loopback, port: targetPort } };
-  const proxy = await LinkProxy.listen(options, { forward, backward }, clock);
-  return {
-    proxy,
-    links: [
-      { from, to, line: forward },
-      { from: to, to: from, line: backward },
-    ],
-  };
+  const proxy = await LinkProxy.listen(options, { forward: forward.line, backward: backward.line }, clock);
+  return { proxy, links: [forward, backward] };
 }
 
 /** Resolves once all proxies listen. If a port is in use, closes them all and rejects with UNREACHABLE. */
@@ -73,8 +75,19 @@ export async function openProxyBackEnd(
   clock: Clock,
   random: Random,
 ): Promise<LinkBackEnd> {
-  const opened = await Promise.allSettled(pairs.map((pair) => openPair(pair, clock, random)));
-  const backEnd = new ProxyBackEnd(opened.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : [])));
+  const lines = new Map<string, Line>();
+  const lineOf = (from: Endpoint, to: Endpoint): Line => {
+    const line = lines.get(`${from} ${to}`) ?? { from, to, line: new ShapedLink(random) };
+    lines.set(`${from} ${to}`, line);
+    return line;
+  };
+  const opened = await Promise.allSettled(
+    pairs.map((pair) => openPair(pair, lineOf(pair.from, pair.to), lineOf(pair.to, pair.from), clock)),
+  );
+  const backEnd = new ProxyBackEnd(
+    opened.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : [])),
+    [...lines.values()],
+  );
   const failed = opened.find((each) => each.status === 'rejected');
   if (failed === undefined) return backEnd;
   await backEnd.close();

@@ -5,7 +5,12 @@ import type { NetnsPlan } from './netns-plan.js';
 import type { ProxiedPair } from './proxy-back-end.js';
 
 /** A node, and the direct address of its broker, which the prober uses. */
-export type FaultHost = { readonly node: string; readonly address: string; readonly clientPort: number };
+export type FaultHost = {
+  readonly node: string;
+  readonly address: string;
+  readonly clientPort: number;
+  readonly leafPort?: number;
+};
 
 type CommonConfig = {
   readonly controlSocket: string;
@@ -13,7 +18,7 @@ type CommonConfig = {
   readonly hosts: readonly FaultHost[];
 };
 
-/** The proxy between a node and its broker. The node connects to `listenPort`. */
+/** A proxy between a node and one port of its broker. The node connects to `listenPort`. */
 export type ProxiedNode = { readonly node: string; readonly listenPort: number; readonly targetPort: number };
 
 export type ProxyServerConfig = CommonConfig & {
@@ -30,6 +35,7 @@ const readHost = (reader: JsonReader): FaultHost => ({
   node: reader.field('node').text(),
   address: reader.field('address').text(),
   clientPort: reader.field('clientPort').port(),
+  ...reader.field('leafPort').optional((port) => ({ leafPort: port.port() })),
 });
 
 const readPorts = (reader: JsonReader): { readonly listenPort: number; readonly targetPort: number } => ({

@@ -11,16 +11,12 @@ import type { LocalBroker } from './state.js';
 
 const host = '127.0.0.1';
 
-export type BrokerPlan = Omit<LocalBroker, 'pid' | 'startTime'> & {
-  /** The URL of its leafnode port, if it has one. */
-  readonly leafUrl?: string | undefined;
-};
+export type BrokerPlan = Omit<LocalBroker, 'pid' | 'startTime'>;
 
 export async function planBrokerCluster(
   stateDirectory: string,
   count: number,
   natsServer: string,
-  hasLeafPorts: boolean,
 ): Promise<readonly BrokerPlan[]> {
   const directory = join(stateDirectory, 'brokers');
   mkdirSync(directory, { recursive: true });
@@ -38,9 +34,9 @@ ${payloadSetting}${pingSettings}cluster {
   routes: [${routes}]
 }
 `;
-    const leaf = hasLeafPorts ? leafPortAt(ports[2 * count + at] as number) : undefined;
-    writeFileSync(path, text + (leaf?.text ?? ''));
-    return { name, url: `nats://${host}:${port}`, command: [natsServer, '-c', path], leafUrl: leaf?.url };
+    const leaf = leafPortAt(ports[2 * count + at] as number);
+    writeFileSync(path, text + leaf.text);
+    return { name, url: `nats://${host}:${port}`, command: [natsServer, '-c', path], leafUrl: leaf.url };
   });
 }
 

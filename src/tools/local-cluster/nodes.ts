@@ -8,19 +8,18 @@ import { type LocalProcesses, startCommand, systemProcesses } from './processes.
 import { kvdPath } from './programs.js';
 import { changeState, type LocalNode, type LocalState, readState, serverText } from './state.js';
 
-/**
- * The flags for a node with its own broker: that broker's URLs, and the file that enables fault injection. A leaf
- * connection to another broker would get around partitions.
- */
+/** The flags for a node with its own broker: that broker's URL, and the file that enables fault injection. */
 function topologyFlags(stateDirectory: string, { topology }: LocalState, id: string): readonly string[] {
   if (topology === undefined) return [];
   const url = topology.nodeUrls[id];
-  const leafUrl = topology.leafUrls?.[id];
-  return [
-    ...(url === undefined ? [] : ['--nats', url]),
-    ...(leafUrl === undefined ? [] : ['--set', `jetstreamLeafServers=${JSON.stringify([leafUrl])}`]),
-    ...['--faults', faultFileOf(stateDirectory, id)],
-  ];
+  return [...(url === undefined ? [] : ['--nats', url]), '--faults', faultFileOf(stateDirectory, id)];
+}
+
+/** A node with its own broker gets only that one's leafnode port, because a link to another would bypass partitions. */
+function leafFlags({ topology, brokers }: LocalState, id: string): readonly string[] {
+  const own = (topology?.nodeLeafUrls ?? topology?.leafUrls)?.[id];
+  const urls = own === undefined ? brokers.flatMap(({ leafUrl }) => leafUrl ?? []) : [own];
+  return urls.length === 0 ? [] : ['--set', `jetstreamLeafServers=${JSON.stringify(urls)}`];
 }
 
 /**
@@ -39,8 +38,8 @@ function subjectFlags({ configPath }: LocalState): readonly string[] {
 
 /** A node in the configuration file starts with that file. A node that was added later starts with `--join`. */
 function flagsOf(stateDirectory: string, state: LocalState, id: string): readonly string[] {
-  const faults = topologyFlags(stateDirectory, state, id);
-  const ending = ['--data', dataPathOf(stateDirectory, id), '--log-format', 'json', '--processes', '1', ...faults];
+  const links = [...topologyFlags(stateDirectory, state, id), ...leafFlags(state, id)];
+  const ending = ['--data', dataPathOf(stateDirectory, id), '--log-format', 'json', '--processes', '1', ...links];
   const added = readMembership(stateDirectory).added.find((node) => node.id === id);
   if (added === undefined) return ['--config', state.configPath, '--node', id, ...ending];
   // In a secured cluster, the file provides the node's NATS credentials. A joining node ignores the file's cluster

@@ -18,6 +18,8 @@ export type LocalBroker = LocalProcess & {
   readonly name: string;
   /** The URL for clients on this machine. */
   readonly url: string;
+  /** The URL of its leafnode port, if the nodes use one. */
+  readonly leafUrl?: string | undefined;
   /** The command that started it, which a restart uses again. */
   readonly command: readonly string[];
 };
@@ -34,7 +36,9 @@ export type LocalTopology = {
   readonly socketPath: string;
   /** The URL at which each node reaches its own broker. */
   readonly nodeUrls: Readonly<Record<string, string>>;
-  /** The URL of the leafnode port of each node's own broker. Absent if the cluster serves no JetStream clients. */
+  /** The URL at which each node reaches the leafnode port of its own broker. */
+  readonly nodeLeafUrls?: Readonly<Record<string, string>>;
+  /** Release 0.3 writes these instead. It passes them to its kvd, which refuses them unless it serves JetStream. */
   readonly leafUrls?: Readonly<Record<string, string>> | undefined;
   /** The command prefix that starts a program on each host. It is empty without namespaces. */
   readonly prefixes: Readonly<Record<string, readonly string[]>>;

@@ -8,19 +8,18 @@
  */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { payloadSetting, RingraftError, readTextFile } from '../../base/index.js';
+import { RingraftError, readTextFile } from '../../base/index.js';
 import { type ClusterConfig, loadConfig, servesJetStream } from '../../protocol/config/index.js';
-import { fileNames } from '../security/index.js';
 import { forgetOrigin, foundedSettings, recordOrigin } from './bootstrap-settings.js';
-import { type BrokerPlan, leafPortAt, planBrokerCluster } from './broker-cluster.js';
+import { type BrokerPlan, planBrokerCluster } from './broker-cluster.js';
 import { startBroker, untilAccepts } from './brokers.js';
 import { forgetMembership } from './membership.js';
 import { findNatsServer } from './nats-server.js';
 import { isClusterRunning, memberIds, startNode } from './nodes.js';
 import { effectiveConfigOf } from './paths.js';
-import { accepts, freePorts } from './ports.js';
 import { isPaused } from './process-facts.js';
 import { type LocalPorts, systemPorts, untilStopped } from './processes.js';
+import { planSingleBroker } from './single-broker.js';
 import {
   type Backend,
   changeState,
@@ -56,9 +55,9 @@ export type StartOptions = {
   readonly backend?: Backend | undefined;
   /** The number of shared brokers, 1 by default. Several form a NATS cluster on free ports. */
   readonly brokers?: number | undefined;
+  /** If false, the nodes do not use the leafnode ports of shared brokers. */
+  readonly hasLeafLinks?: boolean;
 };
-
-const portOf = ([server = '']: readonly string[]): number => Number(new URL(server).port);
 
 /** Returns the node ids of the configuration, unless `nodes` gives a count for a new cluster. */
 function nodesOf({ configPath, stateDirectory, nodes, isFounded }: StartOptions): readonly string[] {
@@ -67,38 +66,19 @@ function nodesOf({ configPath, stateDirectory, nodes, isFounded }: StartOptions)
   return loadConfig(path).nodes.map(({ id }) => id);
 }
 
-/** Plans a single shared broker. Throws CONFLICT if its port is in use. */
-async function oneBroker(
-  { port: asked, secureDirectory, stateDirectory }: StartOptions,
-  natsServer: string,
-  given: ClusterConfig,
-): Promise<BrokerPlan> {
-  const [free = 0, leafPort = 0] = secureDirectory === undefined ? await freePorts(2) : [];
-  const port = asked || free || portOf(given.nats.servers);
-  if (await accepts('127.0.0.1', port))
-    throw new RingraftError('CONFLICT', `something listens on port ${port} already`);
-  const leaf = secureDirectory === undefined && servesJetStream(given) ? leafPortAt(leafPort) : undefined;
-  const configPath = secureDirectory ? join(secureDirectory, fileNames.server) : join(stateDirectory, 'broker.conf');
-  if (secureDirectory === undefined) writeFileSync(configPath, payloadSetting + (leaf?.text ?? ''));
-  // A secured directory has its own leafnode port, if it has one at all.
-  const [ownLeaf] = secureDirectory === undefined ? [] : (given.jetstreamLeafServers ?? []);
-  return {
-    leafUrl: leaf?.url ?? (ownLeaf && `tls://127.0.0.1:${portOf([ownLeaf])}`),
-    name: 'nats-server',
-    url: `${secureDirectory === undefined ? 'nats' : 'tls'}://127.0.0.1:${port}`,
-    command: [natsServer, '-a', '127.0.0.1', '-p', String(port), '-c', configPath],
-  };
-}
-
 /** Plans the brokers that all nodes share. */
-const sharedBrokers = async (
+async function sharedBrokers(
   options: StartOptions,
   natsServer: string,
   given: ClusterConfig,
-): Promise<readonly BrokerPlan[]> =>
-  options.brokers === undefined || options.brokers === 1
-    ? [await oneBroker(options, natsServer, given)]
-    : planBrokerCluster(options.stateDirectory, options.brokers, natsServer, servesJetStream(given));
+): Promise<readonly BrokerPlan[]> {
+  const { stateDirectory, brokers = 1, hasLeafLinks = true } = options;
+  const plans =
+    brokers === 1
+      ? [await planSingleBroker(options, natsServer, given)]
+      : await planBrokerCluster(stateDirectory, brokers, natsServer);
+  return hasLeafLinks ? plans : plans.map((plan) => ({ ...plan, leafUrl: undefined }));
+}
 
 /**
  * Writes the effective configuration: the user's, with this machine's servers and data directory, and the options
@@ -113,7 +93,8 @@ function writeEffectiveConfig(
   const access = options.secureDirectory === undefined ? {} : loadConfig(options.configPath).nats;
   input.nats = { ...access, servers: brokers.map(({ url }) => url) };
   const leafUrls = brokers.flatMap(({ leafUrl }) => leafUrl ?? []);
-  input.jetstreamLeafServers = leafUrls.length === 0 ? undefined : leafUrls;
+  // Release 0.3 reads this file after a rollback, and refuses leafnode ports without JetStream. Nodes also get them as a flag.
+  input.jetstreamLeafServers = leafUrls.length > 0 && servesJetStream(input) ? leafUrls : undefined;
   input.dataDirectory = join(stateDirectory, 'data');
   delete input.$schema;
   if (options.isFounded === true) Object.assign(input, foundedSettings(stateDirectory, input));
@@ -156,7 +137,7 @@ export async function startLocalCluster(
   const plan =
     options.backend === undefined
       ? { brokers: await sharedBrokers(options, natsServer, given), topology: undefined }
-      : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend, servesJetStream(given));
+      : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend);
   const { path, config } = writeEffectiveConfig(options, plan.brokers);
   const { source = options.configPath } = options;
   if (options.isFounded !== true) recordOrigin(stateDirectory, source, loadConfig(options.configPath));
@@ -178,7 +159,7 @@ export async function startLocalCluster(
     changeState(stateDirectory, (now) => ({ ...now, topology }));
     await untilShaped(stateDirectory, topology, ports);
   }
-  for (const { leafUrl: _, ...broker } of plan.brokers) state = startBroker(stateDirectory, broker, processes);
+  for (const broker of plan.brokers) state = startBroker(stateDirectory, broker, processes);
   for (const broker of state.brokers) await untilAccepts(stateDirectory, broker, ports);
   for (const id of memberIds(stateDirectory, path)) state = startNode(stateDirectory, id, processes);
   return state;

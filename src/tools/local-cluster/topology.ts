@@ -63,8 +63,9 @@ type Host = FaultHost & {
   readonly leafPort: number;
   /** The addresses at which this host reaches the later hosts. */
   readonly routes: readonly string[];
-  /** The URL at which the node reaches its broker. */
+  /** The URLs at which the node reaches its broker. Faults of that link affect both. */
   readonly nodeUrl: string;
+  readonly nodeLeafUrl: string;
   readonly prefix: readonly string[];
 };
 
@@ -76,7 +77,6 @@ export async function planTopology(
   nodes: readonly string[],
   natsServer: string,
   backend: Backend,
-  hasLeafPorts: boolean,
 ): Promise<TopologyPlan> {
   const directory = join(stateDirectory, 'brokers');
   mkdirSync(directory, { recursive: true });
@@ -87,7 +87,6 @@ export async function planTopology(
   const configPath = join(directory, 'faults.json');
   writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
   const pings = postponesRoutePings(natsServerVersion(natsServer)) ? densePings : {};
-  const leafOf = ({ leafPort, address }: Host) => leafPortAt(leafPort, address);
   const brokers = hosts.map((host) => {
     const name = brokerOf(host.node);
     const path = join(directory, `${name}.conf`);
@@ -103,10 +102,10 @@ export async function planTopology(
       ...limits,
       ...pings,
     });
-    const leaf = hasLeafPorts ? leafOf(host) : undefined;
-    writeFileSync(path, text + (leaf?.text ?? ''));
+    const leaf = leafPortAt(host.leafPort, address);
+    writeFileSync(path, text + leaf.text);
     const command = [...host.prefix, natsServer, '-c', path];
-    return { name, url: `nats://${address}:${clientPort}`, command, leafUrl: leaf?.url };
+    return { name, url: `nats://${address}:${clientPort}`, command, leafUrl: leaf.url };
   });
   const topology: LocalTopology = {
     backend,
@@ -114,20 +113,27 @@ export async function planTopology(
     command: [process.execPath, faultServerPath, configPath],
     socketPath: controlSocket,
     nodeUrls: Object.fromEntries(hosts.map(({ node, nodeUrl }) => [node, nodeUrl])),
-    leafUrls: hasLeafPorts ? Object.fromEntries(hosts.map((host) => [host.node, leafOf(host).url])) : undefined,
+    nodeLeafUrls: Object.fromEntries(hosts.map(({ node, nodeLeafUrl }) => [node, nodeLeafUrl])),
     prefixes: Object.fromEntries(hosts.map(({ node, prefix }) => [node, prefix])),
     netns: config.backEnd === 'netns' ? config.netns : undefined,
   };
   return { brokers, topology };
 }
 
-/** Plans a proxy for every pair of brokers, and between every node and its broker. */
+/** Plans a proxy for every pair of brokers, and between every node and each port of its broker. */
 async function proxyGround(nodes: readonly string[], controlSocket: string): Promise<NetworkLayout> {
   const pairCount = (nodes.length * (nodes.length - 1)) / 2;
-  const ports = [...(await freePorts(4 * nodes.length + pairCount))];
+  const ports = [...(await freePorts(5 * nodes.length + pairCount))];
   const next = (): number => ports.pop() as number;
-  const places = nodes.map((node) => ({ node, address: loopback, clientPort: next(), routePort: next() }));
+  const places = nodes.map((node) => ({
+    node,
+    address: loopback,
+    clientPort: next(),
+    routePort: next(),
+    leafPort: next(),
+  }));
   const links = places.map(({ node, clientPort }) => ({ node, listenPort: next(), targetPort: clientPort }));
+  const leafLinks = places.map(({ node, leafPort }) => ({ node, listenPort: next(), targetPort: leafPort }));
   const pairs = places.flatMap((from, at) =>
     places.slice(at + 1).map((to) => ({
       from: brokerOf(from.node),
@@ -139,11 +145,11 @@ async function proxyGround(nodes: readonly string[], controlSocket: string): Pro
   const hosts = places.map((place, at) => ({
     ...place,
     routes: pairs.filter(({ from }) => from === brokerOf(place.node)).map((pair) => `${loopback}:${pair.listenPort}`),
-    leafPort: next(),
     nodeUrl: `nats://${loopback}:${links[at]?.listenPort}`,
+    nodeLeafUrl: `nats://${loopback}:${leafLinks[at]?.listenPort}`,
     prefix: [],
   }));
-  return { hosts, config: { backEnd: 'proxy', controlSocket, hosts: places, pairs, nodes: links } };
+  return { hosts, config: { backEnd: 'proxy', controlSocket, hosts: places, pairs, nodes: [...links, ...leafLinks] } };
 }
 
 /** Plans a network namespace for every host. */
@@ -154,6 +160,7 @@ async function netnsGround(nodes: readonly string[], controlSocket: string): Pro
     ...place,
     routes: places.slice(at + 1).map(({ address, routePort }) => `${address}:${routePort}`),
     nodeUrl: `nats://${place.address}:${place.clientPort}`,
+    nodeLeafUrl: `nats://${place.address}:${place.leafPort}`,
     prefix: commandPrefix(netns, place.node),
   }));
   return { hosts, config: { backEnd: 'netns', controlSocket, hosts: places, netns } };

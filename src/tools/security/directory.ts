@@ -12,7 +12,7 @@ import { messageOf, RingraftError } from '../../base/index.js';
 import { type JetStreamSubjects, servesJetStream } from '../../protocol/config/index.js';
 import { SecureFiles } from './files.js';
 import type { Application } from './grants.js';
-import { type ServerUser, serverConfigText } from './nats-config.js';
+import { leafPortIn, type ServerUser, serverConfigText } from './nats-config.js';
 import {
   adminPermissions,
   applicationPermissions,
@@ -107,7 +107,7 @@ export async function createSecureDirectory(
   files.writeSecret(fileNames.authorityKey, authority.keyPem);
   await writeCertificate(files, state, nowMs);
   for (const user of usersOf(state)) writeSeed(files, user);
-  return finish(files, state, clusterConfig, isSecured);
+  return { ...finish(files, state, clusterConfig, ''), needsRestart: isSecured };
 }
 
 /** Removes the application files of a directory that is being replaced, since their keys will no longer work. */
@@ -141,7 +141,9 @@ export async function changeSecureDirectory(directory: string, change: SecureCha
   const files = new SecureFiles(directory);
   const before = readSecurityState(directory);
   const wanted = { ...changed(before, change), hosts: change.hosts ?? before.hosts };
-  const hasMoved = listenOn(before) !== listenOn(wanted);
+  const serverText = files.has(fileNames.server) ? files.read(fileNames.server) : '';
+  const opensLeafPort = before.leafPort !== undefined && leafPortIn(serverText) === undefined;
+  const hasMoved = listenOn(before) !== listenOn(wanted) || opensLeafPort;
   const state = hasMoved ? { ...wanted, addressChangedMs: nowMs } : wanted;
   const clusterConfig = JSON.parse(files.read(fileNames.nodes)) as object;
   const known = usersOf(before);
@@ -150,9 +152,9 @@ export async function changeSecureDirectory(directory: string, change: SecureCha
   files.makeDirectory();
   if (change.renewCertificate || change.hosts !== undefined) await writeCertificate(files, state, nowMs);
   for (const user of usersOf(state)) if (!known.includes(user) || change.rotate.includes(user)) writeSeed(files, user);
-  const secured = finish(files, state, clusterConfig, hasMoved);
+  const secured = finish(files, state, clusterConfig, serverText);
   for (const user of known) if (!usersOf(state).includes(user)) forgetUser(files, user);
-  return secured;
+  return { ...secured, needsRestart: hasMoved };
 }
 
 const noSuchUser = (directory: string, user: string): RingraftError =>
@@ -165,16 +167,34 @@ function changed(state: SecurityState, { add, remove }: SecureChange): SecurityS
   return { ...state, applications: [...state.applications.filter(({ name }) => !gone.has(name)), ...add] };
 }
 
-/** Rewrites all configuration files. They contain absolute paths, and the directory may have been moved. */
-function finish(files: SecureFiles, state: SecurityState, clusterConfig: object, needsRestart: boolean): Secured {
-  const { jetstreamLeafServers } = clusterConfig as { readonly jetstreamLeafServers?: unknown };
+type NodeSettings = JetStreamSubjects & { readonly jetstreamLeafServers?: unknown };
+
+/**
+ * Rewrites all configuration files. They contain absolute paths, and the directory may have been moved. `serverText` is
+ * the server's configuration so far.
+ */
+function finish(
+  files: SecureFiles,
+  state: SecurityState,
+  given: NodeSettings,
+  serverText: string,
+): Omit<Secured, 'needsRestart'> {
+  const { leafPort } = state;
+  const existingPort = leafPortIn(serverText);
+  // A setting that the operator has removed stays out, because release 0.3 refuses it without JetStream.
+  const wantsLeaf = existingPort === undefined || given.jetstreamLeafServers !== undefined || servesJetStream(given);
+  const jetstreamLeafServers =
+    leafPort !== undefined && wantsLeaf ? serverUrls({ ...state, port: leafPort }) : given.jetstreamLeafServers;
+  const clusterConfig = { ...given, jetstreamLeafServers };
   const users = serverUsers(files, state, clusterConfig);
   files.write(
     fileNames.server,
     serverConfigText({
       listen: listenOn(state),
-      leafListen: state.leafPort === undefined ? undefined : listenOn({ ...state, port: state.leafPort }),
-      hasLeafPort: state.leafPort !== undefined || jetstreamLeafServers !== undefined,
+      leafListen: leafPort === undefined ? undefined : listenOn({ ...state, port: leafPort }),
+      hasLeafPort: leafPort !== undefined || jetstreamLeafServers !== undefined,
+      // An existing port stays as it is, because nats-server refuses a reload that changes it.
+      refusesAnonymousLeaves: leafPort !== undefined && (existingPort?.refusesAnonymousLeaves ?? true),
       certFile: files.pathOf(fileNames.certificate),
       keyFile: files.pathOf(fileNames.certificateKey),
       caFile: files.pathOf(fileNames.authority),
@@ -191,7 +211,7 @@ function finish(files: SecureFiles, state: SecurityState, clusterConfig: object,
     inboxPrefix: inboxPrefixOf(name),
     ...permissions,
   }));
-  return { directory: files.directory, state, files: files.written, users: told, needsRestart };
+  return { directory: files.directory, state, files: files.written, users: told };
 }
 
 type UserRights = { readonly name: UserName; readonly permissions: Permissions };
@@ -231,11 +251,7 @@ const serverUsers = (files: SecureFiles, state: SecurityState, subjects: JetStre
 
 /** Writes only the settings that the user needs. An application gets just those for finding the cluster. */
 function writeClientConfig(files: SecureFiles, state: SecurityState, clusterConfig: object, user: UserName): void {
-  const {
-    dataDirectory,
-    jetstreamLeafServers: ownLeafServers,
-    ...shared
-  } = clusterConfig as Readonly<Record<string, unknown>>;
+  const { dataDirectory, jetstreamLeafServers, ...shared } = clusterConfig as Readonly<Record<string, unknown>>;
   const { cluster, subjectPrefix, jetstreamDomain, nodes, replication } = shared;
   const nats = {
     servers: serverUrls(state),
@@ -243,8 +259,6 @@ function writeClientConfig(files: SecureFiles, state: SecurityState, clusterConf
     inboxPrefix: inboxPrefixOf(user),
     tls: { caFile: fileNames.authority },
   };
-  const hasLeaf = state.leafPort !== undefined && servesJetStream(clusterConfig);
-  const jetstreamLeafServers = hasLeaf ? serverUrls({ ...state, port: state.leafPort }) : ownLeafServers;
   const told = { node: { ...shared, dataDirectory, jetstreamLeafServers }, admin: shared }[user as string] ?? {
     ...{ cluster, subjectPrefix, jetstreamDomain, nodes, replication },
   };

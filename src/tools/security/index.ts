@@ -7,6 +7,7 @@ export {
   type Secured,
 } from './directory.js';
 export { type Application, grantText, parseApplications, parseGrant, parseName } from './grants.js';
+export { leafBlockAt } from './nats-config.js';
 export { applicationUser, bucketOperations, isScopeSubject, type UserName } from './permissions.js';
 export { type Refreshed, type RefreshedUser, refreshSecureDirectory } from './refresh.js';
 export type { SecurityState } from './state.js';

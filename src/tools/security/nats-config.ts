@@ -15,6 +15,8 @@ export type ServerConfig = {
   readonly leafListen?: string | undefined;
   /** Whether the server has a leafnode port, from this file or from one that includes it. */
   readonly hasLeafPort?: boolean;
+  /** Whether the port of `leafListen` refuses connections without a login on every version of nats-server. */
+  readonly refusesAnonymousLeaves?: boolean;
   /** The paths are absolute, because nats-server resolves relative ones against its working directory. */
   readonly certFile: string;
   readonly keyFile: string;
@@ -49,14 +51,19 @@ const tlsText = ({ certFile, keyFile, caFile }: ServerConfig): string => `tls {
   timeout: ${tlsTimeoutSeconds}
 }`;
 
+const anonymousLeaves = '\n  authorization { account: ANONYMOUS }';
+const anonymousAccount = `
+  # Leaf nodes without a login are assigned to this account, which admits none.
+  ANONYMOUS { limits { max_leafnodes: 0 } }`;
+
 const leafText = (config: ServerConfig): string =>
   config.leafListen === undefined
     ? ''
     : `
-# Nodes deliver keys, watch and history to JetStream clients here. Give any user that you add allowed_connection_types.
-# Keep all users in a named account: before 2.12, nats-server admits a leaf node without a login to the global account.
+# This port is for the nodes' leaf links. Give any user that you add allowed_connection_types.
+# Keep all users in a named account: before 2.12, nats-server asks a leaf node for no login to the global account.
 leafnodes {
-  listen: ${quoted(config.leafListen)}
+  listen: ${quoted(config.leafListen)}${config.refusesAnonymousLeaves ? anonymousLeaves : ''}
   ${tlsText(config).replaceAll('\n', '\n  ')}
 }
 `;
@@ -70,12 +77,24 @@ ${payloadSetting}
 ${pingSettings}
 ${tlsText(config)}
 ${leafText(config)}
-# One account: an import from another would lose the "no responders" answer.
+# All users share one account: an import from another would lose the "no responders" answer.
 accounts {
   RINGRAFT {
     users = [
 ${config.users.map((user) => userText(user, config.hasLeafPort === true)).join('\n')}
     ]
-  }
+  }${config.refusesAnonymousLeaves ? anonymousAccount : ''}
 }
 `;
+
+const leafBlock = /^leafnodes \{\n {2}listen: "[^"]*"(.*?^\}\n)/ms;
+
+/** Returns the generated `leafnodes` block of a configuration with another address, or undefined if it has none. */
+export function leafBlockAt(configText: string, listen: string): string | undefined {
+  const rest = leafBlock.exec(configText)?.[1];
+  return rest && `leafnodes {\n  listen: ${quoted(listen)}${rest}`;
+}
+
+/** What an existing configuration says of its leafnode port. */
+export const leafPortIn = (configText: string): Pick<ServerConfig, 'refusesAnonymousLeaves'> | undefined =>
+  /^leafnodes\b/m.test(configText) ? { refusesAnonymousLeaves: configText.includes(anonymousLeaves) } : undefined;

@@ -12,7 +12,7 @@ export type SecurityState = SubjectRoots & {
   /** The server's host names and addresses. Clients try these, or the loopback address if there are none. */
   readonly hosts: readonly string[];
   readonly port: number;
-  /** The server's leafnode port, for the nodes alone. Absent if the directory was created without a JetStream domain. */
+  /** The server's leafnode port, for the nodes alone. Release 0.3 wrote it only for clusters that serve JetStream. */
   readonly leafPort?: number;
   readonly applications: readonly Application[];
   /** When the server's listen address last changed, if ever. */

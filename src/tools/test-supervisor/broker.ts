@@ -1,5 +1,5 @@
 /**
- * Starts the nats-server of a test cluster, and writes the configuration files of its users. The server chooses its own port, so clusters
+ * Starts the nats-server of a test cluster, and writes the configuration files of its users. The server chooses its own ports, so clusters
  * that start at the same moment cannot compete for one.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -23,9 +23,12 @@ import { until } from './until.js';
 export const brokerName = 'nats-server';
 export const clusterName = 'main';
 export const loopback = '127.0.0.1';
+/** Makes nats-server choose a free port. */
+const anyPort = -1;
 
 export type Broker = StartedCluster & {
   readonly port: number;
+  readonly leafPort: number;
   readonly nodeConfig: string;
   /** The URL of a port that leads to the server. */
   urlAt(port: number): string;
@@ -60,17 +63,20 @@ export async function startBroker(plan: ClusterPlan, children: Children): Promis
   const names = (applications ?? []).map(({ name }) => name);
   if (applications === undefined) {
     mkdirSync(directory);
-    writeFileSync(serverConfig, payloadSetting + pingSettings);
+    writeFileSync(serverConfig, `${payloadSetting}${pingSettings}leafnodes { listen: "${loopback}:${anyPort}" }\n`);
     for (const user of ['node', 'admin'] as const) writeFileSync(pathOf(user), JSON.stringify(config));
   } else {
-    const state = { cluster: clusterName, subjectPrefix: 'kv', hosts: [], port: 0, applications };
+    const state = { cluster: clusterName, subjectPrefix: 'kv', hosts: [], port: 0, leafPort: anyPort, applications };
     await createSecureDirectory(directory, state, config, { nowMs: Date.now(), force: false });
   }
 
-  children.start(brokerName, natsServer, ['-a', loopback, '-p', '-1', '-c', serverConfig]);
-  const listening = async (): Promise<string | undefined> =>
-    /Listening for client connections on \S+:(\d+)\s/.exec(readFileSync(children.logOf(brokerName), 'utf8'))?.[1];
-  const port = Number(await until(`${brokerName} to listen`, listening, () => children.checkRunning(brokerName)));
+  children.start(brokerName, natsServer, ['-a', loopback, '-p', String(anyPort), '-c', serverConfig]);
+  const portFor = async (kind: 'client' | 'leafnode'): Promise<number> => {
+    const line = new RegExp(`Listening for ${kind} connections on \\S+:(\\d+)\\s`);
+    const listening = async () => line.exec(readFileSync(children.logOf(brokerName), 'utf8'))?.[1];
+    return Number(await until(`${brokerName} to listen`, listening, () => children.checkRunning(brokerName)));
+  };
+  const [port, leafPort] = [await portFor('client'), await portFor('leafnode')];
 
   const urlAt = (at: number): string => `${applications === undefined ? 'nats' : 'tls'}://${loopback}:${at}`;
   for (const user of ['node', 'admin', ...names.map(applicationUser)] as const) {
@@ -79,6 +85,7 @@ export async function startBroker(plan: ClusterPlan, children: Children): Promis
   }
   return {
     port,
+    leafPort,
     urlAt,
     url: urlAt(port),
     nodeConfig: pathOf('node'),

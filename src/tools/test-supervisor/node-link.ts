@@ -1,22 +1,30 @@
 /** The link between a node and NATS. Nodes have no other connection, so cutting it partitions the node from all nodes and clients. */
 import { systemClock, systemRandom } from '../../base/index.js';
 import { LinkProxy, ShapedLink, unshaped } from '../faults/index.js';
-import { loopback } from './broker.js';
+import { type Broker, loopback } from './broker.js';
 
 export class NodeLink {
   private constructor(
     private readonly proxy: LinkProxy,
+    private readonly leafProxy: LinkProxy,
     private readonly directions: readonly ShapedLink[],
   ) {}
 
-  static async open(brokerPort: number): Promise<NodeLink> {
+  static async open(broker: Pick<Broker, 'port' | 'leafPort'>): Promise<NodeLink> {
     const [forward, backward] = [new ShapedLink(systemRandom), new ShapedLink(systemRandom)];
-    const options = { listenHost: loopback, listenPort: 0, target: { host: loopback, port: brokerPort } };
-    return new NodeLink(await LinkProxy.listen(options, { forward, backward }, systemClock), [forward, backward]);
+    const proxyTo = (port: number): Promise<LinkProxy> => {
+      const options = { listenHost: loopback, listenPort: 0, target: { host: loopback, port } };
+      return LinkProxy.listen(options, { forward, backward }, systemClock);
+    };
+    return new NodeLink(await proxyTo(broker.port), await proxyTo(broker.leafPort), [forward, backward]);
   }
 
   get port(): number {
     return this.proxy.port;
+  }
+
+  get leafPort(): number {
+    return this.leafProxy.port;
   }
 
   get isCut(): boolean {
@@ -32,11 +40,13 @@ export class NodeLink {
   mend(): void {
     if (!this.isCut) return;
     this.proxy.reset();
+    this.leafProxy.reset();
     this.shape(false);
   }
 
   private shape(cut: boolean): void {
     for (const direction of this.directions) direction.setShape({ ...unshaped, cut });
     this.proxy.reshape();
+    this.leafProxy.reshape();
   }
 }

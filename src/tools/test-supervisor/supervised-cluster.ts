@@ -31,8 +31,9 @@ function linkOf({ links, plan }: Processes, node: string): NodeLink {
 
 function startNode(processes: Processes, node: string): void {
   const { children, broker } = processes;
-  const url = broker.urlAt(linkOf(processes, node).port);
-  const flags = ['--config', broker.nodeConfig, '--node', node, '--nats', url, '--log-format', 'json'];
+  const { port, leafPort } = linkOf(processes, node);
+  const links = ['--nats', broker.urlAt(port), '--set', `jetstreamLeafServers=["${broker.urlAt(leafPort)}"]`];
+  const flags = ['--config', broker.nodeConfig, '--node', node, ...links, '--log-format', 'json'];
   children.start(node, process.execPath, [kvdPath(), ...flags]);
 }
 
@@ -54,7 +55,7 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
   ): Promise<SupervisedCluster> {
     const broker = await startBroker(plan, children);
     const links = new Map<string, NodeLink>();
-    for (const node of plan.nodes) links.set(node, await NodeLink.open(broker.port));
+    for (const node of plan.nodes) links.set(node, await NodeLink.open(broker));
     const processes = { plan, children, broker, links };
     for (const node of plan.nodes) startNode(processes, node);
 

@@ -6,7 +6,7 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { messageOf, payloadSetting, pingSettings, RingraftError } from '../../../base/index.js';
 import { counted, shellWord } from '../../../base/text/index.js';
-import { loadConfig } from '../../../protocol/config/index.js';
+import { loadConfig, servesJetStream } from '../../../protocol/config/index.js';
 import { leafAuthorization } from '../../../protocol/wire/index.js';
 import { prepareStateDirectory } from '../../local-cluster/index.js';
 import {
@@ -73,7 +73,8 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
   const urlsOf = (port: number): string[] =>
     (hosts.length === 0 ? ['127.0.0.1'] : hosts).map((host) => `nats://${host}:${port}`);
   const first = firstConfig(context, args, undefined);
-  const leafPort = leafPortOf(first, portOf(args));
+  // This file may be for an existing server without a leafnode port, so it names one only where clients depend on it.
+  const leafPort = servesJetStream(first) ? leafPortOf(portOf(args)) : undefined;
   const config = {
     ...first,
     // Without users, every client may run admin commands anyway.
@@ -135,13 +136,12 @@ async function create(context: Context, args: Arguments, directory: string): Pro
       'note: jetstreamManagesBuckets is left out, because it would let applications remove their buckets\n',
     );
   }
-  const leafPort = leafPortOf(config, portOf(args));
   const state = {
     cluster: config.cluster,
     subjectPrefix: config.subjectPrefix ?? 'kv',
     hosts: texts(args, 'host').map(parseHost),
     port: portOf(args),
-    ...(leafPort !== undefined && { leafPort }),
+    leafPort: leafPortOf(portOf(args)),
     applications,
   };
   const how = { nowMs: context.clock.wallMs(), force: flag(args, 'force') };

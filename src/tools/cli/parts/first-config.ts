@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { RingraftError, readTextFile } from '../../../base/index.js';
 import { parseCount, parseId, parseNodeId } from '../../../base/text/index.js';
-import { type JetStreamSubjects, loadConfig, servesJetStream } from '../../../protocol/config/index.js';
+import { type JetStreamSubjects, loadConfig } from '../../../protocol/config/index.js';
 import { effectiveConfigOf } from '../../local-cluster/index.js';
 import { parseName } from '../../security/index.js';
 import { type Arguments, optionalText, texts } from '../frame/command.js';
@@ -90,8 +90,6 @@ export const portOf = (args: Arguments): number => {
   throw new RingraftError('BAD_REQUEST', `--port is at most 65535, not ${port}`);
 };
 
-/** The leafnode port for a cluster that serves JetStream clients: 7422 for 4222, and as far from any other client port. */
-export function leafPortOf(config: FirstConfig, port: number): number | undefined {
-  if (!servesJetStream(config)) return undefined;
-  return port + leafPortOffset <= 65_535 ? port + leafPortOffset : port - leafPortOffset;
-}
+/** The leafnode port: 7422 for 4222, and as far from any other client port. */
+export const leafPortOf = (port: number): number =>
+  port + leafPortOffset <= 65_535 ? port + leafPortOffset : port - leafPortOffset;

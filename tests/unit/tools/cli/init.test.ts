@@ -65,6 +65,33 @@ test('securing a cluster keeps the default JetStream subjects, but does not let 
   t.like(loadConfig(path('cluster.config.json')), { jetstreamDefault: true, jetstreamManagesBuckets: undefined });
 });
 
+test('a change adds no leafnode port or setting to a directory until its state names a port', async (t) => {
+  const { path, read, init } = place(t);
+  const edit = (name: string, fields: object) =>
+    writeFileSync(path(name), JSON.stringify({ ...JSON.parse(read(name)), ...fields }));
+  const leafServers = () => loadConfig(path('cluster.config.json')).jetstreamLeafServers;
+  await init();
+  t.deepEqual(leafServers(), ['tls://127.0.0.1:7422']);
+  t.notRegex(read('admin.config.json'), /leaf/i);
+
+  // The port as release 0.3 writes it. A reload must not change it.
+  writeFileSync(path('nats-server.conf'), read('nats-server.conf').replaceAll(/\n.*ANONYMOUS.*/g, ''));
+  edit('cluster.config.json', { jetstreamLeafServers: undefined });
+  t.like(await init('--add-app', 'a:b'), { needsRestart: false });
+  t.notRegex(read('nats-server.conf'), /ANONYMOUS/);
+  t.is(leafServers(), undefined);
+
+  edit('security.json', { leafPort: undefined });
+  await init('--remove-app', 'a');
+  t.notRegex(read('nats-server.conf'), /leafnodes/);
+  t.is(leafServers(), undefined);
+
+  edit('security.json', { leafPort: 7500 });
+  t.like(await init('--renew-certificate'), { needsRestart: true });
+  t.regex(read('nats-server.conf'), /listen: "127.0.0.1:7500"\s+authorization \{ account: ANONYMOUS \}/);
+  t.deepEqual(leafServers(), ['tls://127.0.0.1:7500']);
+});
+
 test('every user has its own seed, a configuration that loads, and its public key in the server configuration', async (t) => {
   const { directory, path, read, init } = place(t);
   const { files, users } = await init('--app', 'shop:orders,carts', '--app', 'web:carts.web.>');

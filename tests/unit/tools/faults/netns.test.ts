@@ -60,7 +60,7 @@ class Recorder {
   }
 }
 
-const ports = hostNames.map((node) => ({ node, clientPort: 4222 }));
+const ports = hostNames.map((node) => ({ node, clientPort: 4222, leafPort: 7422 }));
 
 async function opened(recorder = new Recorder()) {
   const backEnd = await openNetnsBackEnd(plan, ports, recorder.run);
@@ -168,8 +168,8 @@ test('the next change repairs one that failed', async (t) => {
 test('between a node and its broker only partitions and loss are possible, as rules on its loopback', async (t) => {
   const { backEnd, recorder } = await opened();
   await inject(backEnd, slowConsumer('n2'));
-  const rule = '-A INPUT -i lo -p tcp --sport 4222 -j DROP';
-  t.deepEqual(recorder.inputs, [restore('rr-abc-router') + table(), restore('rr-abc-n2') + table(rule)].slice(1));
+  const rules = [4222, 7422].map((port) => `-A INPUT -i lo -p tcp --sport ${port} -j DROP`);
+  t.deepEqual(recorder.inputs, [restore('rr-abc-n2') + table(...rules)]);
   const effects = [{ from: 'n2', to: 'nats-n2', effect: { delayMs: 5 } }];
   await t.throwsAsync(backEnd.check(effects), { message: /n2 -> nats-n2 is inside one network namespace/ });
   await backEnd.check(slowConsumer('n2').effects);

@@ -8,7 +8,10 @@ import { planNetns } from '../../../../src/tools/faults/netns-plan.js';
 import { parseFaultServerConfig, readFaultServerConfig } from '../../../../src/tools/faults/server-config.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
-const common = { controlSocket: '/tmp/x.sock', hosts: [{ node: 'n1', address: '127.0.0.1', clientPort: 4222 }] };
+const common = {
+  controlSocket: '/tmp/x.sock',
+  hosts: [{ node: 'n1', address: '127.0.0.1', clientPort: 4222, leafPort: 7422 }],
+};
 
 const configs: readonly FaultServerConfig[] = [
   {

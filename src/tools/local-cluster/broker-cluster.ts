@@ -6,6 +6,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { payloadSetting, pingSettings } from '../../base/index.js';
+import { defaultDomainSetting } from '../../protocol/wire/index.js';
 import { freePorts } from './ports.js';
 import type { LocalBroker } from './state.js';
 
@@ -42,6 +43,6 @@ ${payloadSetting}${pingSettings}cluster {
 
 /** The configuration of a leafnode port on this machine, and its URL. */
 export const leafPortAt = (port: number, address = host): { readonly text: string; readonly url: string } => ({
-  text: `leafnodes { listen: "${address}:${port}" }\n`,
+  text: `leafnodes { listen: "${address}:${port}" }\n${defaultDomainSetting()}`,
   url: `nats://${address}:${port}`,
 });

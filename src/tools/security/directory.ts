@@ -181,6 +181,8 @@ function finish(
 ): Omit<Secured, 'needsRestart'> {
   const { leafPort } = state;
   const existingPort = leafPortIn(serverText);
+  // An existing port keeps its settings, because nats-server refuses a reload that changes them.
+  const leafSettings = existingPort ?? { refusesAnonymous: true, hasDefaultDomain: given.jetstreamDefault === true };
   // A setting that the operator has removed stays out, because release 0.3 refuses it without JetStream.
   const wantsLeaf = existingPort === undefined || given.jetstreamLeafServers !== undefined || servesJetStream(given);
   const jetstreamLeafServers =
@@ -191,10 +193,8 @@ function finish(
     fileNames.server,
     serverConfigText({
       listen: listenOn(state),
-      leafListen: leafPort === undefined ? undefined : listenOn({ ...state, port: leafPort }),
+      leaf: leafPort === undefined ? undefined : { ...leafSettings, listen: listenOn({ ...state, port: leafPort }) },
       hasLeafPort: leafPort !== undefined || jetstreamLeafServers !== undefined,
-      // An existing port stays as it is, because nats-server refuses a reload that changes it.
-      refusesAnonymousLeaves: leafPort !== undefined && (existingPort?.refusesAnonymousLeaves ?? true),
       certFile: files.pathOf(fileNames.certificate),
       keyFile: files.pathOf(fileNames.certificateKey),
       caFile: files.pathOf(fileNames.authority),

@@ -1,5 +1,6 @@
 /** Generates a nats-server configuration with TLS and one account, whose users authenticate with nkeys. Pure. */
 import { payloadSetting, pingSettings } from '../../base/index.js';
+import { defaultDomainSetting } from '../../protocol/wire/index.js';
 import type { Permissions, UserName } from './permissions.js';
 
 export type ServerUser = {
@@ -8,15 +9,19 @@ export type ServerUser = {
   readonly permissions: Permissions;
 };
 
+type LeafSettings = {
+  /** Whether the port refuses connections without a login on every version of nats-server. */
+  readonly refusesAnonymous: boolean;
+  readonly hasDefaultDomain: boolean;
+};
+
 export type ServerConfig = {
   /** `address:port`. */
   readonly listen: string;
-  /** `address:port` for leaf connections. */
-  readonly leafListen?: string | undefined;
+  /** The leafnode port, with its `address:port`. */
+  readonly leaf?: (LeafSettings & { readonly listen: string }) | undefined;
   /** Whether the server has a leafnode port, from this file or from one that includes it. */
   readonly hasLeafPort?: boolean;
-  /** Whether the port of `leafListen` refuses connections without a login on every version of nats-server. */
-  readonly refusesAnonymousLeaves?: boolean;
   /** The paths are absolute, because nats-server resolves relative ones against its working directory. */
   readonly certFile: string;
   readonly keyFile: string;
@@ -57,16 +62,16 @@ const anonymousAccount = `
   ANONYMOUS { limits { max_leafnodes: 0 } }`;
 
 const leafText = (config: ServerConfig): string =>
-  config.leafListen === undefined
+  config.leaf === undefined
     ? ''
     : `
 # This port is for the nodes' leaf links. Give any user that you add allowed_connection_types.
 # Keep all users in a named account: before 2.12, nats-server asks a leaf node for no login to the global account.
 leafnodes {
-  listen: ${quoted(config.leafListen)}${config.refusesAnonymousLeaves ? anonymousLeaves : ''}
+  listen: ${quoted(config.leaf.listen)}${config.leaf.refusesAnonymous ? anonymousLeaves : ''}
   ${tlsText(config).replaceAll('\n', '\n  ')}
 }
-`;
+${config.leaf.hasDefaultDomain ? defaultDomainSetting('RINGRAFT') : ''}`;
 
 export const serverConfigText = (config: ServerConfig): string =>
   `# Written by kvctl init --secure, and written again when it changes users: put settings of your own into a file
@@ -83,7 +88,7 @@ accounts {
     users = [
 ${config.users.map((user) => userText(user, config.hasLeafPort === true)).join('\n')}
     ]
-  }${config.refusesAnonymousLeaves ? anonymousAccount : ''}
+  }${config.leaf?.refusesAnonymous ? anonymousAccount : ''}
 }
 `;
 
@@ -96,5 +101,10 @@ export function leafBlockAt(configText: string, listen: string): string | undefi
 }
 
 /** What an existing configuration says of its leafnode port. */
-export const leafPortIn = (configText: string): Pick<ServerConfig, 'refusesAnonymousLeaves'> | undefined =>
-  /^leafnodes\b/m.test(configText) ? { refusesAnonymousLeaves: configText.includes(anonymousLeaves) } : undefined;
+export const leafPortIn = (configText: string): LeafSettings | undefined =>
+  /^leafnodes\b/m.test(configText)
+    ? {
+        refusesAnonymous: configText.includes(anonymousLeaves),
+        hasDefaultDomain: /^default_js_domain\b/m.test(configText),
+      }
+    : undefined;

@@ -306,7 +306,7 @@ function isHidden(leaf: LeafPort, settings: PushSettings | PullSettings, replyTo
 function withoutLeaf(bucket: string): Refusal {
   const how =
     `add \`leafnodes { port: 7422, ${leafAuthorization} }\` to the configuration of nats-server, ` +
-    'and nats://USER:PASSWORD@HOST:7422 to jetstreamLeafServers (docs/jetstream-kv.md#the-leaf-connection)';
+    'and nats://USER:PASSWORD@HOST:7422 to jetstreamLeafServers (docs/deployment.md#the-leaf-link)';
   const instead = `kv.scan.${bucket} for keys, kv.watch.${bucket} for changes, kv.history.${bucket} for versions`;
   return unserved('CONSUMER.CREATE', `keys, history and watch need a leaf connection: ${how}. Or ask ${instead}`);
 }

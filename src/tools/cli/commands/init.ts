@@ -7,7 +7,7 @@ import { dirname, join, resolve } from 'node:path';
 import { messageOf, payloadSetting, pingSettings, RingraftError } from '../../../base/index.js';
 import { counted, shellWord } from '../../../base/text/index.js';
 import { loadConfig, servesJetStream } from '../../../protocol/config/index.js';
-import { leafAuthorization } from '../../../protocol/wire/index.js';
+import { defaultDomainSetting, leafAuthorization } from '../../../protocol/wire/index.js';
 import { prepareStateDirectory } from '../../local-cluster/index.js';
 import {
   applicationUser,
@@ -41,17 +41,12 @@ const leafText = (port: number): string => `leafnodes {
 `;
 
 /** Returns the path if it wrote the file. The cluster does not need the file, so a failure is only a warning. */
-function writeServerConfig(
-  { configPath, io }: Context,
-  port: number,
-  leafPort: number | undefined,
-): string | undefined {
+function writeServerConfig({ configPath, io }: Context, port: number, leaf: string): string | undefined {
   const path = join(dirname(configPath), fileNames.server);
   if (existsSync(path)) {
     io.err.write(`kept ${path} as it is\n`);
     return undefined;
   }
-  const leaf = leafPort === undefined ? '' : leafText(leafPort);
   const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n${leaf}\n${payloadSetting}\n${pingSettings}`;
   try {
     writeFileSync(path, text, { flag: 'wx' });
@@ -86,7 +81,8 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
   // A kvd that is started with this file keeps its data there too.
   prepareStateDirectory(context.stateDirectory);
   const next = ['kvctl up'];
-  const serverConfig = writeServerConfig(context, portOf(args), leafPort);
+  const leaf = (leafPort ? leafText(leafPort) : '') + (first.jetstreamDefault ? defaultDomainSetting() : '');
+  const serverConfig = writeServerConfig(context, portOf(args), leaf);
   if (context.args.output === 'json') await write(io.out, json({ config: configPath, serverConfig, next }));
   else await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`);
 }

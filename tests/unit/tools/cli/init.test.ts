@@ -57,12 +57,15 @@ test('init writes ping settings and max_payload for nats-server, and keeps an ex
 });
 
 test('securing a cluster keeps the default JetStream subjects, but does not let applications manage buckets', async (t) => {
-  const { config, path, run } = place(t);
+  const { config, path, read, run, init } = place(t);
   await kvctl(['init', '-c', config, '--force', '--jetstream-default', '--port', '5222']);
   const leaf = ['nats://127.0.0.1:8422'];
   t.like(loadConfig(config), { jetstreamDefault: true, jetstreamManagesBuckets: true, jetstreamLeafServers: leaf });
   t.regex((await run()).err, /jetstreamManagesBuckets is left out/);
   t.like(loadConfig(path('cluster.config.json')), { jetstreamDefault: true, jetstreamManagesBuckets: undefined });
+  await init('--add-app', 'a:b');
+  t.true(read('../nats-server.conf').includes('default_js_domain: { "$G": "" }'));
+  t.true(read('nats-server.conf').includes('default_js_domain: { "RINGRAFT": "" }'));
 });
 
 test('a change adds no leafnode port or setting to a directory until its state names a port', async (t) => {

@@ -14,6 +14,7 @@ export { LeafLink, type LeafPort } from './leaf-link.js';
 export { LeafPortWatch } from './leaf-port-watch.js';
 export type * from './local-channel.js';
 export { LoginReloader } from './login-reloader.js';
-export { connectNats } from './nats-bus.js';
+export type * from './movable-lane.js';
+export { connectNats, movableLanesOf } from './nats-bus.js';
 export { formatHeaders } from './nats-headers.js';
 export { type NatsOptions, natsLogin, natsOptionNames } from './nats-options.js';

@@ -10,6 +10,7 @@
 import { randomBytes } from 'node:crypto';
 import { lowest, RingraftError, warnOnce, whyNotNatsAddress } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions, SubscribeOptions, TlsServer } from './bus.js';
+import type { MovableLanes } from './movable-lane.js';
 import { NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 import { wrongNatsOption } from './nats-options.js';
@@ -87,7 +88,7 @@ class NatsBus implements Bus {
     return [...new Map(servers.map((server) => [server.shown, server])).values()];
   }
 
-  private lane(name: Lane): NatsLane {
+  lane(name: Lane): NatsLane {
     const lane = this.lanes.get(name);
     if (lane === undefined) throw new RangeError(`this bus was connected without the lane ${name}`);
     return lane;
@@ -182,6 +183,12 @@ class NatsBus implements Bus {
     this.closing ??= Promise.all([...this.lanes.values()].map((lane) => lane.close())).then(() => {});
     return this.closing;
   }
+}
+
+/** Requires a bus with all lanes. Returns undefined unless `connectNats` made it. */
+export function movableLanesOf(bus: Bus): MovableLanes | undefined {
+  if (!(bus instanceof NatsBus)) return undefined;
+  return { raft: bus.lane('raft'), snapshot: bus.lane('snapshot'), client: bus.lane('client') };
 }
 
 /**

@@ -36,14 +36,16 @@ export type Attempt = NatsConnection | Refusal;
 
 export const isConnection = (attempt: Attempt): attempt is NatsConnection => attempt instanceof NatsConnection;
 
+export type ServerFilter = (info: ServerInfo) => boolean;
+
 /** `timeoutMs` applies to the name lookup, and to each address. */
 export type DialSettings = {
   readonly lane: Lane;
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   readonly isLeaf?: boolean;
-  /** A server with another id is left before the login. */
-  readonly serverId?: string | undefined;
+  /** A server that this rejects is left before the login. */
+  readonly accepts?: ServerFilter | undefined;
 };
 
 /** Returns the credentials for `CONNECT`. */
@@ -183,7 +185,7 @@ async function handshake(
   connection: NatsConnection,
   server: PooledServer,
   options: NatsOptions,
-  { lane, serverId, login, isTlsFirst }: DialSettings & { readonly login: Login; readonly isTlsFirst: boolean },
+  { lane, accepts, login, isTlsFirst }: DialSettings & { readonly login: Login; readonly isTlsFirst: boolean },
 ): Promise<Refusal | undefined> {
   if (isTlsFirst) {
     const refusal = await ((await connection.connected())
@@ -200,8 +202,7 @@ async function handshake(
       if (refusal !== undefined) return refusal;
     } else if (options.tls !== undefined || server.wantsTls) return unreachable('NATS at PLACES offers no TLS');
   }
-  if (serverId !== undefined && info.server_id !== serverId)
-    return unreachable('another NATS server answers at PLACES');
+  if (accepts?.(info) === false) return unreachable('another NATS server answers at PLACES');
   let credentials: object;
   try {
     credentials = login(info.nonce);

@@ -12,10 +12,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { BusMessage, BusSubscription, Lane, TlsServer } from './bus.js';
+import type { MovableLane } from './movable-lane.js';
 import { isLoginRefusal, type NatsConnection, type Subscription, type Violation } from './nats-connection.js';
-import { type Attempt, dialNats, isConnection, type Refusal } from './nats-dial.js';
+import { type Attempt, dialNats, isConnection, type Refusal, type ServerFilter } from './nats-dial.js';
 import type { NatsOptions } from './nats-options.js';
-import { type PooledServer, ServerPool } from './server-pool.js';
+import { type PooledServer, ServerPool, shuffled } from './server-pool.js';
 
 const defaultConnectTimeoutMs = 5000;
 /** The pause between two rounds through all servers. It is longer after a refusal, which costs the server more. */
@@ -28,6 +29,11 @@ const maxSilentPings = 2;
 const listenAgainMs = 2000;
 /** Limits one attempt regardless of the caller's timeout, because another server may respond. */
 const maxAttemptMs = 10_000;
+/**
+ * How long a moving Raft lane keeps both connections, so that the other servers learn its new place. Its users tolerate
+ * duplicates, but take "no responders" for a dead node.
+ */
+const raftOverlapMs = 50;
 const defaultPayloadBytes = 1024 * 1024;
 
 /** A subscription that outlives individual connections. */
@@ -38,6 +44,8 @@ type Listener = {
   on: { readonly subscription: Subscription; readonly connection: NatsConnection }[];
   refusal: RingraftError | undefined;
 };
+
+type Dialled = { readonly connection: NatsConnection; readonly server: PooledServer };
 
 export type LaneEvents = {
   readonly connectionChanged: (lane: Lane, connected: boolean) => void;
@@ -69,7 +77,7 @@ const joined = (refusals: ReadonlyMap<PooledServer, Refusal>): RingraftError => 
   return new RingraftError(first?.code ?? 'UNREACHABLE', sentences.join('; '), { cause: first?.cause });
 };
 
-export class NatsLane {
+export class NatsLane implements MovableLane {
   /** The connection to publish on. Undefined while the lane is disconnected. */
   connection: NatsConnection | undefined;
   maxPayloadBytes = defaultPayloadBytes;
@@ -78,6 +86,8 @@ export class NatsLane {
   private readonly listeners = new Set<Listener>();
   /** The last informative failure of each server since the lane was last connected. */
   private readonly lastRefusals = new Map<PooledServer, Refusal>();
+  /** The spare connection, which may have become unusable. */
+  private reserved: Dialled | undefined;
   private usesTls = false;
   private isDialling = false;
   private isListeningAgain = false;
@@ -109,24 +119,52 @@ export class NatsLane {
   }
 
   /**
-   * Moves a connected lane to the server with this id, if a configured address leads there. Resolves with whether the
-   * lane is there. Each address is tried once, so behind a load balancer a later call may succeed.
+   * Moves a connected lane to the server with this id, or one that passes this filter, if a configured address leads
+   * there. Resolves with whether the lane is there. Each address is tried once, so behind a load balancer a later call
+   * may succeed.
    */
-  async moveTo(serverId: string): Promise<boolean> {
-    const former = this.connection;
-    if (former === undefined || this.server === serverId) return former !== undefined;
-    const found = await this.find(serverId);
-    if (this.connection !== former || this.isDialling || this.isClosed) found?.connection.destroy();
-    else if (found !== undefined) this.take(found.connection, found.server);
-    return this.server === serverId;
+  async moveTo(target: string | ServerFilter): Promise<boolean> {
+    const accepts: ServerFilter = typeof target === 'string' ? (info) => info.server_id === target : target;
+    const isThere = (): boolean => this.connection?.info !== undefined && accepts(this.connection.info);
+    if (!isThere()) await this.move(this.pool.configured, accepts);
+    return isThere();
   }
 
-  /** Dials all configured addresses at once, so that a frozen server delays nothing. */
-  private find(serverId: string): Promise<{ connection: NatsConnection; server: PooledServer } | undefined> {
+  moveAtRandom(): Promise<void> {
+    return this.move(shuffled(this.pool.configured, Math.random).slice(0, 1), (info) => info.server_id !== this.server);
+  }
+
+  private async move(servers: readonly PooledServer[], accepts: ServerFilter): Promise<void> {
+    const former = this.connection;
+    if (former === undefined) return;
+    const found = await this.find(servers, accepts);
+    if (this.connection !== former || this.isDialling || this.isClosed) found?.connection.destroy();
+    else if (found !== undefined) this.take(found.connection, found.server);
+  }
+
+  get spare(): NatsConnection | undefined {
+    const connection = this.reserved?.connection;
+    const { ldm, server_id: server } = connection?.info ?? {};
+    return connection?.isClosed || ldm === true || server === this.server ? undefined : connection;
+  }
+
+  async openSpare(): Promise<void> {
+    this.closeSpare();
+    this.reserved = await this.find(this.pool.configured, (info) => info.server_id !== this.server);
+    if (this.isClosed) this.closeSpare();
+  }
+
+  closeSpare(): void {
+    this.reserved?.connection.destroy();
+    this.reserved = undefined;
+  }
+
+  /** Dials all the servers at once, so that a frozen one delays nothing. */
+  private find(servers: readonly PooledServer[], accepts: ServerFilter): Promise<Dialled | undefined> {
     return new Promise((resolve, reject) => {
       let isFound = false;
-      const attempts = this.pool.configured.map(async (server) => {
-        const connection = await this.dial(server, serverId).catch(ownError);
+      const attempts = servers.map(async (server) => {
+        const connection = await this.dial(server, accepts).catch(ownError);
         if (isRingraftError(connection) || !isConnection(connection)) return;
         if (isFound) connection.destroy();
         else resolve({ connection, server });
@@ -164,13 +202,16 @@ export class NatsLane {
     return refusals;
   }
 
-  private async dial(server: PooledServer, serverId?: string): Promise<Attempt> {
+  private async dial(server: PooledServer, accepts?: ServerFilter): Promise<Attempt> {
     const { signal } = this.closing;
-    const settings = { lane: this.name, timeoutMs: this.attemptMs, signal, isLeaf: this.isLeaf, serverId };
+    const settings = { lane: this.name, timeoutMs: this.attemptMs, signal, isLeaf: this.isLeaf, accepts };
     const attempt = await dialNats(server, this.options, settings);
     if (!isConnection(attempt)) return attempt;
     const isLeaving = attempt.info?.ldm === true;
-    if (!isLeaving && !this.isClosed) return attempt;
+    if (!isLeaving && !this.isClosed) {
+      void this.ping(attempt);
+      return attempt;
+    }
     attempt.destroy();
     return { code: 'UNREACHABLE', what: 'NATS at PLACES is shutting down', cause: undefined };
   }
@@ -180,6 +221,7 @@ export class NatsLane {
     this.connection = connection;
     this.usesTls = connection.isEncrypted;
     this.lastRefusals.clear();
+    this.pool.tryLast(server);
     this.heed(connection, server);
     for (const listener of this.listeners) this.listen(listener, connection);
     connection.events = {
@@ -188,7 +230,6 @@ export class NatsLane {
       onInterest: (subject) => this.events.interestChanged?.(subject),
       onError: (text) => this.report('UNREACHABLE', `NATS reports: ${text}`),
     };
-    void this.ping(connection);
     void connection.closed.then((error) => this.onEnd(connection, error));
     if (former === undefined) this.events.connectionChanged(this.name, true);
     else {
@@ -201,6 +242,7 @@ export class NatsLane {
   private async leave(former: NatsConnection, next: NatsConnection): Promise<void> {
     // The new server must have the subscriptions before the former one drops them.
     await next.flush();
+    if (this.name === 'raft') await this.pause(raftOverlapMs);
     await former.close();
   }
 
@@ -268,13 +310,18 @@ export class NatsLane {
 
   private onEnd(connection: NatsConnection, error: unknown): void {
     if (connection !== this.connection || this.isClosed) return;
+    const next = this.spare && this.reserved;
     this.connection = undefined;
     this.events.connectionChanged(this.name, false);
     if (error instanceof Error && !('syscall' in error)) {
       const code = isLoginRefusal(error.message) ? 'DENIED' : 'UNREACHABLE';
       this.report(code, `NATS has ended the connection: ${error.message}`);
     }
-    void this.dialOn();
+    if (next === undefined) void this.dialOn();
+    else {
+      this.reserved = undefined;
+      this.take(next.connection, next.server);
+    }
   }
 
   /** Connects, retrying until it succeeds or the lane is closed. */
@@ -346,6 +393,7 @@ export class NatsLane {
   /** Sends what is pending, then closes the connection. */
   async close(): Promise<void> {
     this.closing.abort();
+    this.closeSpare();
     await this.connection?.close();
   }
 }

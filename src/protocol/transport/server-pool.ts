@@ -56,6 +56,11 @@ export class ServerPool {
     return server;
   }
 
+  /** Moves the server to the end of the list, so that a lane that loses it tries the others first. */
+  tryLast(server: PooledServer): void {
+    this.servers = [...this.servers.filter((other) => other !== server), server];
+  }
+
   /**
    * Updates the discovered servers from the addresses that `teller` advertises for its cluster. They get the same
    * credentials as `teller`.

@@ -160,9 +160,11 @@ function startApis(context: Context, watches: Watches, reception: Reception, lea
         responder,
         reception,
         logger,
+        node: { nodeId, map: () => host.maps.current },
         delivery: { leaf, watches, clock, cluster, maxBytes },
       })
     : undefined;
+  if (jetStream !== undefined) host.counting.push(jetStream);
   const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
   const ownSubjects = roots.map((root) => `${root}.>`);
   warnOfStreams(bus, ownSubjects, { clock, logger });

@@ -6,18 +6,23 @@
  * responds to its probe, such as JetStream on another server. It must not take over while that responder restarts.
  */
 import { type Clock, emptyBytes, type Logger, type Timer } from '../../base/index.js';
-import { jetStreamSubjects } from '../../protocol/config/index.js';
+import { flowControlRoot, jetStreamRoot } from '../../protocol/config/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import type { Reception } from '../reception/index.js';
+import type { WriteSubjects } from './receiver/write-subjects.js';
 
 export type DefaultSubjectsParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly cluster: string;
+  readonly reception: Pick<Reception, 'subscribe'>;
+  readonly writeSubjects: WriteSubjects;
   readonly handle: (message: BusMessage) => void;
   readonly mayAnswer: (subject: string) => boolean;
 };
 
+const writeSubject = '$KV.>';
 const probeSubject = '$JS.API.INFO';
 /** Marks a probe, and names the cluster in the response to it. */
 const probeHeader = 'Ringraft-Probe';
@@ -60,18 +65,20 @@ export class DefaultSubjects {
   }
 
   private serve(): void {
-    const { bus, cluster, logger } = this.parts;
+    const { reception, writeSubjects, cluster, logger } = this.parts;
     if (this.subscriptions.length > 0) return;
     // Each cluster has its own queue group, so that a probe reaches all of them.
-    const options = { queue: `ringraft-${cluster}` };
-    this.subscriptions = jetStreamSubjects({ jetstreamDefault: true }, '>').map((subject) =>
-      bus.subscribe('client', subject, (message) => this.receive(message), options),
+    const queue = `ringraft-${cluster}`;
+    writeSubjects.add(writeSubject, queue);
+    this.subscriptions = [jetStreamRoot(undefined), flowControlRoot(undefined)].map((root) =>
+      reception.subscribe('every-node', `${root}>`, queue, (message) => this.receive(message)),
     );
     logger.info({}, 'JetStream clients are served without a domain');
   }
 
   private refuse(problem: string): void {
     for (const subscription of this.stopProbing()) subscription.unsubscribe();
+    this.parts.writeSubjects.remove(writeSubject);
     const what = 'jetstreamDefault is set, but the default subjects are not served until the node restarts';
     this.parts.logger.warn({ problem }, `${what}: use jetstreamDomain`);
   }
@@ -83,7 +90,8 @@ export class DefaultSubjects {
     return this.subscriptions.splice(0);
   }
 
-  private receive(message: BusMessage): void {
+  /** Takes a request on the default subjects. Writes come from the receiver. */
+  receive(message: BusMessage): void {
     const { bus, cluster, handle, mayAnswer } = this.parts;
     const { subject, headers, replyTo } = message;
     // The server may have been restarted with JetStream since the last probe.

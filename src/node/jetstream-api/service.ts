@@ -1,6 +1,6 @@
 /**
  * JetStream compatibility: serves a domain (`$JS.<domain>.API`), the default subjects, or both, so that JetStream
- * key-value clients read and write Ringraft buckets. Any node serves any request.
+ * key-value clients read and write Ringraft buckets. One node receives the writes (receiver/election.ts).
  *
  * Invariants:
  * 1. Every request with an allowed reply subject gets exactly one response, except a pull request. An unsupported request
@@ -17,12 +17,16 @@ import { flowControlRoot, flowControlVerb, jetStreamRoot } from '../../protocol/
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { queueGroup } from '../../protocol/wire/index.js';
 import { forbiddenReplyReason, type RequestHandler, type Responder, type Ticket } from '../api/index.js';
-import type { Reception } from '../reception/index.js';
+import { fixedReception, type Reception } from '../reception/index.js';
 import type { Answer } from './answers.js';
 import { Consumers, type ConsumersParts } from './consumers/consumers.js';
 import { maxPullRequestBytes } from './consumers/pull-request.js';
 import { DefaultSubjects } from './default-subjects.js';
+import { type ElectionParts, ReceiverElection, receiveOnEveryNode } from './receiver/election.js';
+import type { WriteSink } from './receiver/intake.js';
+import { WriteSubjects } from './receiver/write-subjects.js';
 import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isGet, isPull, isRead } from './requests.js';
+import { streamOf } from './streams.js';
 
 export type JetStreamOptions = {
   readonly domain: string | undefined;
@@ -33,10 +37,13 @@ export type JetStreamOptions = {
   readonly responder: Responder;
   readonly logger: Logger;
   readonly reception?: Reception;
+  /** Without it, the service takes part in no election, and always receives writes. */
+  readonly node?: Pick<ElectionParts, 'nodeId' | 'map'>;
   readonly delivery: Pick<ConsumersParts, 'leaf' | 'watches' | 'clock' | 'cluster' | 'maxBytes'>;
 };
 
 export type JetStreamApi = {
+  readonly counters: Readonly<Record<string, number>>;
   /** Stops accepting requests, and resolves when those in flight are answered. Idempotent. */
   stop(): Promise<void>;
 };
@@ -57,14 +64,26 @@ type Route = {
 /** This many pull requests and answers to flow control at a time skip admission: a refusal stalls a reader. */
 const maxInFlightForFlow = 8192;
 const narrowestForm = 'clients that ask directly (allow_direct) need the least room';
+const ignoredRoot = `${jetStreamRoot(undefined)}$KV.`;
+
+const isDefaultWrite = ({ subject }: BusMessage): boolean => subject.startsWith('$KV.');
+
+function warnOfSameDomain(bus: Bus, domain: string, logger: Logger): void {
+  if (bus.streamDomain !== domain) return;
+  const what = `nats-server has the JetStream domain ${domain} itself, and answers its requests before this cluster could`;
+  logger.warn({ domain }, `${what}: set jetstreamDomain to a different name`);
+}
 
 export class JetStreamService implements JetStreamApi {
+  private readonly election: ReceiverElection | undefined;
   private readonly consumers: Consumers;
   private readonly responder: Responder;
   private readonly subscriptions: Pick<BusSubscription, 'drain'>[] = [];
   /** Includes the requests that wait for admission. */
   private inFlight = 0;
   private flowInFlight = 0;
+  private writesInFlight = 0;
+  private readonly onWritesIdle: (() => void)[] = [];
   private stopping: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
@@ -74,27 +93,48 @@ export class JetStreamService implements JetStreamApi {
     const consumers = new Consumers({ ...delivery, bus, client, logger, mayAnswer });
     this.consumers = consumers;
     this.responder = responder;
-    const handlerFor = (domain: string | undefined) => {
-      const asking = { client, domain, consumers, managesBuckets, ordered: delivery.watches.ordered };
-      const route = this.routeOf(asking);
-      const ignoredRoot = `${jetStreamRoot(domain)}$KV.`;
-      return (message: BusMessage): void => {
-        if (domain !== undefined || !message.subject.startsWith(ignoredRoot)) this.receive(route, message);
-      };
+    const routeFor = (domain: string | undefined): Route =>
+      this.routeOf({ client, domain, consumers, managesBuckets, ordered: delivery.watches.ordered });
+    const [inDomain, withoutDomain] = [routeFor(domain), routeFor(undefined)];
+    const { reception = fixedReception(bus), node } = options;
+    const subjects = new WriteSubjects();
+    const handle = (message: BusMessage): void => {
+      if (!message.subject.startsWith(ignoredRoot)) this.receive(withoutDomain, message);
     };
-    if (isDefault === true) {
-      this.subscriptions.push(
-        new DefaultSubjects({ ...delivery, bus, logger, mayAnswer, handle: handlerFor(undefined) }),
-      );
+    const defaults = isDefault
+      ? new DefaultSubjects({ ...delivery, bus, logger, mayAnswer, reception, writeSubjects: subjects, handle })
+      : undefined;
+    if (defaults !== undefined) this.subscriptions.push(defaults);
+    if (domain !== undefined) {
+      warnOfSameDomain(bus, domain, logger);
+      this.subscribeInDomain(reception, jetStreamRoot(domain), (message) => this.receive(inDomain, message));
+      subjects.add(`${jetStreamRoot(domain)}$KV.>`, queueGroup);
     }
-    if (domain === undefined) return;
-    if (bus.streamDomain === domain) {
-      const what = `nats-server has the JetStream domain ${domain} itself, and answers its requests before this cluster could`;
-      logger.warn({ domain }, `${what}: set jetstreamDomain to a different name`);
-    }
-    this.subscriptions.push(
-      bus.subscribe('client', `${jetStreamRoot(domain)}>`, handlerFor(domain), { queue: queueGroup }),
-    );
+    const sink: WriteSink = {
+      execute: (message, arrival) => {
+        const write = arrival === undefined ? message : { ...message, arrival };
+        if (isDefaultWrite(write)) defaults?.receive(write);
+        else this.receive(inDomain, write);
+      },
+      refuse: (write, error) => this.receive(isDefaultWrite(write) ? withoutDomain : inDomain, write, error),
+      idle: async () => {
+        if (this.writesInFlight > 0) await new Promise<void>((resolve) => this.onWritesIdle.push(resolve));
+      },
+    };
+    this.election = node && new ReceiverElection({ ...delivery, ...node, bus, logger, reception, subjects, sink });
+    if (node === undefined) this.subscriptions.push(receiveOnEveryNode({ subjects, reception, sink }));
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    return { jetstreamReceiver: Number(this.election?.isReceiver === true) };
+  }
+
+  /** NATS cannot subtract the writes from a wildcard, so the other parts of the API are listed. */
+  private subscribeInDomain(reception: Reception, root: string, handle: (message: BusMessage) => void): void {
+    const getsOf = (bucket: string) => ['', '.>'].map((rest) => `${root}DIRECT.GET.${streamOf(bucket)}${rest}`);
+    this.subscriptions.push(reception.subscribe('receiver', `${root}DIRECT.>`, queueGroup, handle, getsOf));
+    for (const rest of ['*', 'STREAM.>', 'CONSUMER.>', 'ACCOUNT.>', 'META.>', 'SERVER.>'])
+      this.subscriptions.push(reception.subscribe('every-node', root + rest, queueGroup, handle));
   }
 
   private routeOf(asking: HandlerParts): Route {
@@ -121,6 +161,7 @@ export class JetStreamService implements JetStreamApi {
       return;
     }
     this.inFlight++;
+    if (isWrite) this.writesInFlight++;
     const isFlow = isPull(asked)
       ? payload.length <= maxPullRequestBytes
       : isFlowControl(asked) && payload.length === 0 && replyTo === undefined;
@@ -164,6 +205,7 @@ export class JetStreamService implements JetStreamApi {
       this.responder.refusals.note(error.code);
       await this.send(asked, replyTo, errorAnswer(asked, error));
     }
+    if (!isRead(asked) && --this.writesInFlight === 0) for (const resolve of this.onWritesIdle.splice(0)) resolve();
     if (--this.inFlight === 0) this.onIdle();
   }
 
@@ -180,7 +222,7 @@ export class JetStreamService implements JetStreamApi {
 
   private async drain(): Promise<void> {
     // Draining serves the requests that NATS has already sent here, since no other node will get them.
-    await Promise.all(this.subscriptions.map((subscription) => subscription.drain()));
+    await Promise.all([this.election?.stop(), ...this.subscriptions.map((subscription) => subscription.drain())]);
     if (this.inFlight > 0) {
       await new Promise<void>((resolve) => {
         this.onIdle = resolve;

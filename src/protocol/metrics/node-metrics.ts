@@ -78,6 +78,7 @@ function noteMirrors({ mirrors = [] }: NodeStatus, { gauge }: MetricSink): void 
 /** The keys of `counters` that can also decrease, and are therefore exported as gauges. */
 const amounts: ReadonlySet<string> = new Set([
   'apiInflightRequests',
+  'jetstreamReceiver',
   'apiQueuedRequests',
   'apiQueuedBytes',
   'apiScansWaiting',

@@ -31,6 +31,13 @@ export const changesSubject = (cluster: string, node: NodeId): string => `_kv.${
 export const copiesSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.copies.${node}`;
 /** Public requests that another node received for this one. */
 export const relaySubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.relay.${node}`;
+/** Every node polls here. A node subscribes while it is the receiver of JetStream writes. */
+export const writeReceiverSubject = (cluster: string): string => `_kv.${cluster}.writer`;
+/** The steps in which the receiver of JetStream writes hands them over. */
+export const handOverSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.handover.${node}`;
+/** The JetStream writes that the former receiver gets during a hand-over. */
+export const forwardedWriteSubject = (cluster: string, node: NodeId, number: string): string =>
+  `_kv.${cluster}.writes.${node}.${number}`;
 /** Requests for a JetStream consumer that another node received. The node that has the consumer subscribes. */
 export const consumerSubject = (cluster: string, bucket: string, name: string): string =>
   `_kv.${cluster}.consumer.${bucket}.${name}`;

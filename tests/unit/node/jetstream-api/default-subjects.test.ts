@@ -1,6 +1,8 @@
 /** Goal: a node answers JetStream's default subjects only while nothing else does. */
 import test from '#ava';
 import { DefaultSubjects } from '../../../../src/node/jetstream-api/default-subjects.js';
+import { WriteSubjects } from '../../../../src/node/jetstream-api/receiver/write-subjects.js';
+import { fixedReception } from '../../../../src/node/reception/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 type Handler = (message: object) => void;
@@ -31,7 +33,13 @@ function start(keepsStreams = false) {
     },
   };
   const handle = ({ subject }: { subject: string }) => handled.push(subject);
-  new DefaultSubjects({ bus, clock, logger: silentLogger, cluster: 'own', handle, mayAnswer: () => true } as never);
+  const writeSubjects = new WriteSubjects();
+  const reception = fixedReception(bus as never);
+  const parts = { bus, clock, logger: silentLogger, cluster: 'own', handle, mayAnswer: () => true };
+  const subjects = new DefaultSubjects({ ...parts, reception, writeSubjects } as never);
+  writeSubjects.subscribeAll((subject, queue) =>
+    reception.subscribe('every-node', subject, queue, (message) => subjects.receive(message)),
+  );
   const send = (subject: string, message: object) => handlers.get(subject)?.(message);
   return {
     bus,

@@ -1,0 +1,41 @@
+/** The writes that a standby or a starting receiver may not execute yet. */
+import { RingraftError } from '../../../base/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+
+export type ArrivedWrite = { readonly message: BusMessage; readonly arrivedMs: number };
+
+/** The memory of a message beside its payload and subject. */
+const overheadBytes = 256;
+const tooMany = new RingraftError('BUSY', 'too many writes are waiting for a change of the receiving node');
+
+export class HeldWrites {
+  private writes: ArrivedWrite[] = [];
+  private bytes = 0;
+
+  constructor(
+    private readonly maxBytes: number,
+    private readonly refuse: (message: BusMessage, error: RingraftError) => void,
+  ) {}
+
+  /** When the oldest write arrived. Undefined if there is none. */
+  get sinceMs(): number | undefined {
+    return this.writes[0]?.arrivedMs;
+  }
+
+  add(write: ArrivedWrite): void {
+    const { message } = write;
+    if (this.bytes >= this.maxBytes) {
+      this.refuse(message, tooMany);
+      return;
+    }
+    this.bytes += message.payload.length + message.subject.length + overheadBytes;
+    this.writes.push(write);
+  }
+
+  take(): readonly ArrivedWrite[] {
+    const { writes } = this;
+    this.writes = [];
+    this.bytes = 0;
+    return writes;
+  }
+}

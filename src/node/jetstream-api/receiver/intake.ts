@@ -1,0 +1,177 @@
+/**
+ * The path of writes into a node during one tenure: its subscriptions, and what happens to a write in each phase.
+ *
+ * Invariants:
+ * 1. The phases only advance: `holding`, `executing`, `forwarding`, `closed`.
+ * 2. Each delivered write is held, executed, forwarded or refused, and only one of these.
+ * 3. The tap is open while another node is known to be in the queue group, and for a moment longer.
+ */
+import { type Clock, type NodeId, pause, type RingraftError } from '../../../base/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import { forwarderTo } from './forwarding.js';
+import type { ArrivedWrite, HeldWrites } from './held-writes.js';
+import { ReorderBuffer } from './reorder-buffer.js';
+import type { Arrival, Fence, Tenure } from './tenure.js';
+import type { WriteSubjects } from './write-subjects.js';
+
+/** The service that executes writes. */
+export type WriteSink = {
+  execute(message: BusMessage, arrival: Arrival | undefined): void;
+  refuse(message: BusMessage, error: RingraftError): void;
+  /** Resolves when no write is queued or in flight. */
+  idle(): Promise<void>;
+};
+
+export type IntakeParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly cluster: string;
+  readonly nodeId: NodeId;
+  readonly subjects: WriteSubjects;
+  readonly held: HeldWrites;
+  readonly sink: WriteSink;
+  /** Notes when a message has arrived at the earliest. */
+  readonly arrived: (message: BusMessage) => ArrivedWrite;
+  /** Takes a write whose order this tenure cannot keep. */
+  readonly reject: (write: ArrivedWrite) => void;
+  readonly onFenced: (intake: Intake, epoch: number) => void;
+};
+
+/** The time for a change of subscriptions to reach all servers, and for the writes then in flight to arrive. */
+const settleMs = 50;
+/** A write that arrives this soon after a former receiver's last one may have been sent before it. */
+const quietMs = 500;
+/** The same, if that receiver had left the queue group before this one joined. */
+const shortQuietMs = 10;
+const tapMs = 1000;
+
+export class Intake implements Tenure {
+  phase: 'holding' | 'executing' | 'forwarding' | 'closed' = 'holding';
+  isEstablished = false;
+  /** Whether the former receiver has left the queue group, and no other has been heard. */
+  isAlone = false;
+  /** Whether the receiver of `replaces` has confirmed that all its writes precede those of this tenure. */
+  isReleased = false;
+  /** The longest round trip between nodes in this hand-over. */
+  roundTripMs = 0;
+  private readonly createdMs: number;
+  private member: { readonly subscription: BusSubscription; readonly weight: number } | undefined;
+  private tap: { readonly subscription: BusSubscription; readonly buffer: ReorderBuffer; untilMs: number } | undefined;
+  private forward: ((write: BusMessage) => boolean) | undefined;
+  private leaving: Promise<void> | undefined;
+
+  constructor(
+    private readonly parts: IntakeParts,
+    readonly epoch: number,
+    readonly replaces?: number,
+  ) {
+    this.createdMs = parts.clock.nowMs();
+    this.keepTap();
+  }
+
+  admits(arrivedMs: number, { formerEpoch, idleMs, confirmedMs }: Fence): boolean {
+    this.isEstablished = true;
+    if (this.isReleased && formerEpoch === this.replaces) return true;
+    const isOrderly = this.isAlone && arrivedMs < this.createdMs + 2 * quietMs;
+    return arrivedMs > confirmedMs - idleMs + (isOrderly ? shortQuietMs : quietMs);
+  }
+
+  onFenced(epoch: number): void {
+    this.parts.onFenced(this, epoch);
+  }
+
+  /** Joins the queue group, or changes the weight. All its subscriptions share a connection, which keeps the order. */
+  join(weight: number): void {
+    const { member, parts } = this;
+    if (member?.weight === weight || this.leaving !== undefined) return;
+    const subscription = parts.subjects.subscribeAll((subject, queue) =>
+      parts.bus.subscribe('client', subject, this.receive, { queue, weight }),
+    );
+    this.member = { subscription, weight };
+    void member?.subscription.drain();
+  }
+
+  readonly receive = (message: BusMessage): void => {
+    const { held, arrived, reject } = this.parts;
+    const write = arrived(message);
+    if (this.phase === 'holding') held.add(write);
+    else if (this.phase !== 'executing') {
+      if (this.forward?.(message) !== true) reject(write);
+    } else if (this.tap === undefined) this.execute(write);
+    else if (!this.tap.buffer.add(write)) reject(write);
+  };
+
+  private execute({ message, arrivedMs }: ArrivedWrite): void {
+    this.parts.sink.execute(message, { tenure: this, arrivedMs });
+  }
+
+  async settle(): Promise<void> {
+    const { bus, clock } = this.parts;
+    await pause(clock, settleMs + Math.min(2 * this.roundTripMs, quietMs));
+    await bus.flush('client').catch(() => {});
+  }
+
+  /** Executes the held writes, and from now on each write as it arrives. */
+  begin(): void {
+    if (this.phase !== 'holding') return;
+    this.phase = 'executing';
+    const { held, reject } = this.parts;
+    for (const write of this.keepTap().start(held.take())) reject(write);
+  }
+
+  /** Called regularly while executing. A weight above 1 means that a silent node may still be in the queue group. */
+  maintain(weight: number): void {
+    this.join(weight);
+    if (this.tap === undefined) return;
+    if (weight > 1) this.keepTap();
+    else if (this.parts.clock.nowMs() >= this.tap.untilMs) this.closeTap();
+  }
+
+  /** Another receiver is about to leave the queue group, and its server will then reroute the writes in flight. */
+  onRival(): void {
+    this.isAlone = false;
+    if (this.phase === 'executing') this.keepTap();
+  }
+
+  private keepTap(): ReorderBuffer {
+    const { bus, clock, subjects } = this.parts;
+    if (this.tap === undefined) {
+      const buffer = new ReorderBuffer(clock, (write) => this.execute(write));
+      const subscription = subjects.subscribeAll((subject) =>
+        bus.subscribe('client', subject, (copy) => buffer.reserve(copy)),
+      );
+      this.tap = { subscription, buffer, untilMs: 0 };
+      if (this.phase === 'executing') buffer.start([]);
+    }
+    this.tap.untilMs = clock.nowMs() + tapMs;
+    return this.tap.buffer;
+  }
+
+  private closeTap(): void {
+    const { tap } = this;
+    this.tap = undefined;
+    tap?.subscription.unsubscribe();
+    tap?.buffer.close();
+  }
+
+  forwardTo(successor: NodeId): void {
+    this.closeTap();
+    this.phase = 'forwarding';
+    this.forward = forwarderTo(this.parts.bus, this.parts.cluster, successor);
+  }
+
+  /** Rejects further writes, without leaving the queue group. */
+  close(): void {
+    const { held, reject } = this.parts;
+    if (this.phase === 'holding') for (const write of held.take()) reject(write);
+    this.phase = 'closed';
+    this.forward = undefined;
+    this.closeTap();
+  }
+
+  /** Leaves the queue group. The writes that NATS has already sent here are treated as the phase says. */
+  leave(): Promise<void> {
+    this.leaving ??= this.member?.subscription.drain() ?? Promise.resolve();
+    return this.leaving;
+  }
+}

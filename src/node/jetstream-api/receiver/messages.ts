@@ -1,0 +1,63 @@
+/** What nodes tell each other about the receiver of JetStream writes (docs/protocol.md). */
+import { isNodeId, type NodeId } from '../../../base/index.js';
+import { isCount, isFlag, isText, optional, parseRequest, required } from '../../../protocol/wire/index.js';
+
+/** A node's state. Every node sends it to the receivers, which respond with their own. */
+export type Report = {
+  readonly op: 'report';
+  readonly node: NodeId;
+  /** The number of subjects that the node could take over. It is 0 if the node should not become the receiver. */
+  readonly subjects: number;
+  /** This field and those below are present if the node is a receiver. */
+  readonly epoch?: number;
+  /** The epoch that it has taken over in a hand-over. */
+  readonly replaces?: number | undefined;
+  /** Whether it has fenced a shard. */
+  readonly isEstablished?: boolean;
+  readonly server?: string | undefined;
+  readonly successor?: NodeId | undefined;
+};
+
+/** A step of the hand-over of `epoch`. The receiver sends `invite`, and its successor the others. */
+export type Step = { readonly op: 'invite' | 'forward' | 'release'; readonly node: NodeId; readonly epoch: number };
+
+const node = required('a node id', (value) => isText(value) && isNodeId(value as string));
+const text = optional('a string', isText);
+const epoch = optional('a whole number', isCount);
+const step = { node, epoch: required('a whole number', isCount) };
+const checks = {
+  report: {
+    node,
+    subjects: required('a whole number', isCount),
+    epoch,
+    replaces: epoch,
+    isEstablished: optional('true or false', isFlag),
+    server: text,
+    successor: text,
+  },
+  invite: step,
+  forward: step,
+  release: step,
+};
+
+export const encode = (message: Report | Step): Buffer => Buffer.from(JSON.stringify(message));
+
+/** Returns undefined if the payload is empty or malformed. */
+export function decode(payload: Buffer): Report | Step | undefined {
+  if (payload.length === 0) return undefined;
+  try {
+    return parseRequest(payload, 'a receiver message', checks, () => false) as unknown as Report | Step;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Whether two receivers compete, as opposed to being in a hand-over. */
+export const areRivals = (one: Report, other: Report): boolean =>
+  one.replaces !== other.epoch && other.replaces !== one.epoch;
+
+/** Decides which of two receivers stays. One that has reached no shard, as in a minority, must not disturb the other. */
+export function outranks(one: Report, other: Report): boolean {
+  const order = Number(one.isEstablished) - Number(other.isEstablished) || (one.epoch ?? 0) - (other.epoch ?? 0);
+  return order === 0 ? one.node > other.node : order > 0;
+}

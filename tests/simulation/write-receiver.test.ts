@@ -1,0 +1,208 @@
+/**
+ * Goal: whichever way the receiver of JetStream writes changes, a connection's writes reach the log in order, and a planned
+ * change fails none.
+ * Method: the real election on the simulated network, over one shard that is a list with an epoch. A client streams
+ * numbered writes. The whole-store simulation covers the real write path.
+ */
+import test from '#ava';
+import { newestFeatureLevel } from '../../src/base/index.js';
+import { ReceiverElection } from '../../src/node/jetstream-api/receiver/election.js';
+import type { WriteSink } from '../../src/node/jetstream-api/receiver/intake.js';
+import type { Fence, Tenure } from '../../src/node/jetstream-api/receiver/tenure.js';
+import { WriteSubjects } from '../../src/node/jetstream-api/receiver/write-subjects.js';
+import { fixedReception } from '../../src/node/reception/index.js';
+import { silentLogger } from '../support/silent-logger.js';
+import { Life } from './life.js';
+import { Network } from './network.js';
+import { SimLeaf } from './sim-leaf.js';
+import { World } from './world.js';
+
+const ids = ['n1', 'n2', 'n3'];
+const commitMs = 3;
+
+async function start(seed: number, hasLeaf: boolean) {
+  const world = new World(seed);
+  const network = new Network(world);
+  network.weather.jitterMs = 4;
+  const leadership = { mode: 'packed', node: 'n1', successor: 'n2' };
+  const settings = { receivers: 'auto' };
+  const map = { level: newestFeatureLevel, nodes: ids.map((id) => ({ id })), leadership, settings };
+  const shard = { epoch: 0, writer: 0, wroteMs: -Infinity, log: [] as number[] };
+  const counts = { sent: 0, noResponders: 0 };
+  const lifeOf = (name: string) => new Life(name, world, { rate: 1, wallOffsetMs: 0 });
+
+  function sinkOf(life: Life): WriteSink {
+    const fences = new Map<Tenure, Fence>();
+    const mayWrite = (tenure: Tenure, arrivedMs: number) => {
+      if (tenure.epoch > shard.epoch) {
+        shard.epoch = tenure.epoch;
+        const idleMs = world.nowMs - shard.wroteMs;
+        fences.set(tenure, { formerEpoch: shard.writer, idleMs, confirmedMs: life.clock.nowMs() });
+      }
+      const fence = fences.get(tenure);
+      if (fence !== undefined && tenure.epoch === shard.epoch) return tenure.admits(arrivedMs, fence);
+      tenure.onFenced(shard.epoch);
+      return false;
+    };
+    return {
+      execute: ({ payload }, arrival) =>
+        life.schedule(commitMs, () => {
+          if (arrival !== undefined && !mayWrite(arrival.tenure, arrival.arrivedMs)) return;
+          if (arrival !== undefined) Object.assign(shard, { writer: shard.epoch, wroteMs: world.nowMs });
+          shard.log.push(Number(payload.toString()));
+        }),
+      refuse: () => {},
+      idle: () => new Promise((resolve) => life.schedule(commitMs, resolve)),
+    };
+  }
+
+  function boot(nodeId: string) {
+    const life = lifeOf(nodeId);
+    const bus = network.connect(nodeId, life);
+    const subjects = new WriteSubjects();
+    subjects.add('$KV.>', 'kv');
+    const reception = { ...fixedReception(bus) };
+    const leaf = hasLeaf ? new SimLeaf(network, bus) : undefined;
+    leaf?.follow('n1');
+    const ports = { bus, clock: life.clock, logger: silentLogger, leaf, reception, subjects, sink: sinkOf(life) };
+    const election = new ReceiverElection({ ...ports, cluster: 'c', nodeId, map: () => map, maxBytes: 1e7 } as never);
+    const crash = () => {
+      life.end();
+      network.disconnect(bus);
+    };
+    return { nodeId, life, bus, reception, election, crash, stop: () => void election.stop().then(crash) };
+  }
+
+  const nodes = [boot('n1'), boot('n2'), boot('n3')] as const;
+  const client = network.connect('client', lifeOf('client'));
+  client.subscribe('client', '_INBOX.client', () => counts.noResponders++);
+  const run = (ms: number) => world.runUntil(world.nowMs + ms);
+  /** Sends one write every millisecond. */
+  const stream = (ms: number) => {
+    const write = () =>
+      client.publish('client', '$KV.b.k', Buffer.from(String(counts.sent++)), { replyTo: '_INBOX.client' });
+    for (let at = 0; at < ms; at++) world.at(at, write);
+    return run(ms);
+  };
+  const outcome = async () => {
+    await run(300);
+    const { log } = shard;
+    return {
+      misordered: log.filter((number, at) => number <= (log[at - 1] ?? -1)).length,
+      failed: counts.sent - log.length,
+      noResponders: counts.noResponders,
+      receivers: nodes.filter(({ life, election }) => !life.isDead && election.isReceiver).map(({ nodeId }) => nodeId),
+    };
+  };
+  await run(3000 + world.between(0, 250));
+  await stream(50);
+  return { network, nodes, leadership, settings, run, stream, outcome };
+}
+
+async function* clusters() {
+  for (let seed = 1; seed <= 4; seed++) {
+    const hasLeaf = seed % 2 === 0;
+    yield { ...(await start(seed, hasLeaf)), hasLeaf, seed: `seed ${seed}` };
+  }
+}
+
+const flawless = { misordered: 0, failed: 0, noResponders: 0 };
+
+test('the receiver follows the leading node, and hands over when it stops, without failing a write', async (t) => {
+  for await (const { nodes, leadership, stream, outcome, seed } of clusters()) {
+    leadership.node = 'n3';
+    await stream(700);
+    t.deepEqual(await outcome(), { ...flawless, receivers: ['n3'] }, seed);
+    nodes[2].stop();
+    await stream(400);
+    t.deepEqual(await outcome(), { ...flawless, receivers: ['n2'] }, seed);
+  }
+});
+
+test('a successor that stops during the hand-over passes the writes on', async (t) => {
+  for await (const { nodes, stream, outcome, seed } of clusters()) {
+    nodes[0].stop();
+    await stream(20);
+    nodes[1].stop();
+    await stream(800);
+    t.deepEqual(await outcome(), { ...flawless, receivers: ['n3'] }, seed);
+  }
+});
+
+test('a change of the setting receivers fails no write', async (t) => {
+  for await (const { settings, stream, outcome, seed } of clusters()) {
+    settings.receivers = 'all';
+    await stream(500);
+    t.like(await outcome(), { failed: 0, receivers: [] }, seed);
+    settings.receivers = 'auto';
+    await stream(1500);
+    t.like(await outcome(), { failed: 0, receivers: ['n1'] }, seed);
+  }
+});
+
+test('a crash fails the writes in flight, and without a standby those of 100 ms', async (t) => {
+  for await (const { nodes, stream, outcome, hasLeaf, seed } of clusters()) {
+    nodes[0].crash();
+    await stream(400);
+    const result = await outcome();
+    t.like(result, { misordered: 0, receivers: ['n2'], ...(hasLeaf && { noResponders: 0 }) }, seed);
+    t.true(result.failed < (hasLeaf ? 20 : 100), `${seed}: ${result.failed} failed`);
+  }
+});
+
+test('a crash of either node during a hand-over reorders nothing', async (t) => {
+  for (const victim of [0, 1] as const) {
+    for await (const { nodes, stream, run, outcome, seed } of clusters()) {
+      nodes[0].stop();
+      await stream(30);
+      nodes[victim].crash();
+      await stream(300);
+      await run(4000);
+      await stream(50);
+      t.like(await outcome(), { misordered: 0, receivers: [victim === 0 ? 'n2' : 'n3'] }, seed);
+    }
+  }
+});
+
+test('a frozen receiver is outvoted, and after it thaws writes nothing that it still holds', async (t) => {
+  for await (const { nodes, stream, run, outcome, seed } of clusters()) {
+    nodes[0].life.pause();
+    await stream(20);
+    nodes[1].reception.outvotingWeight = 64;
+    await run(2500);
+    const before = (await outcome()).failed;
+    await stream(500);
+    t.true((await outcome()).failed - before < 25, seed);
+    nodes[0].life.resume();
+    nodes[1].reception.outvotingWeight = 1;
+    await stream(1000);
+    t.like(await outcome(), { misordered: 0, receivers: ['n1'] }, seed);
+  }
+});
+
+test('a node that reaches two rival receivers replaces both', async (t) => {
+  for await (const { network, stream, outcome, seed } of clusters()) {
+    network.cut('n1', 'n2', 0);
+    network.cut('n2', 'n1', 0);
+    await stream(4000);
+    const { failed } = await outcome();
+    await stream(200);
+    t.like(await outcome(), { misordered: 0, failed, receivers: ['n3'] }, seed);
+  }
+});
+
+test('a node that was cut off yields to the receiver that has been writing', async (t) => {
+  for await (const { network, leadership, run, stream, outcome, seed } of clusters()) {
+    leadership.mode = 'spread';
+    for (const other of ['n1', 'n2', 'client']) {
+      network.cut('n3', other, 0);
+      network.cut(other, 'n3', 0);
+    }
+    await run(2000);
+    t.deepEqual((await outcome()).receivers, ['n1', 'n3'], seed);
+    network.mendAll();
+    await run(400);
+    await stream(100);
+    t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] }, seed);
+  }
+});

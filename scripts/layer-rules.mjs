@@ -129,6 +129,7 @@ export const allowed = {
     'node/reception',
     'node/watch',
     'protocol/config',
+    'protocol/ring',
     'protocol/transport',
     'protocol/wire',
   ],

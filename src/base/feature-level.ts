@@ -146,6 +146,8 @@ export const featureLevels = {
   largeMaps: 15,
   /** The subjects between nodes contain the cluster id, and founding nodes agree on that id before they start. */
   scopedSubjects: 16,
+  /** A shard checks the epoch and the order of the JetStream receiver's writes. */
+  writeStamps: 16,
   /** The cluster map can name one node that leads every data shard, and its successor. */
   packedLeaders: 16,
   /** Nodes may leave requests to a single receiver. */

@@ -21,11 +21,11 @@ const bytesOf = ({ key, value, expectedValue, merging }: Operation): number =>
   key.length + value.length + expectedValue.length + merging.length + operationOverheadBytes;
 
 /**
- * The size of an operation in a batch, including its lease and trace. The size limit of a single operation excludes
- * those two, so that it depends only on key and value.
+ * The size of an operation in a batch, including its lease, trace and stamp. The size limit of a single operation excludes
+ * those, so that it depends only on key and value.
  */
 const bytesInBatch = (operation: Operation): number =>
-  bytesOf(operation) + (operation.lease?.length ?? 0) + (operation.trace?.length ?? 0);
+  bytesOf(operation) + (operation.lease?.length ?? 0) + (operation.trace?.length ?? 0) + (operation.stamp?.length ?? 0);
 
 /** Splits operations into batches that each fit into a message. */
 export function inBatches(operations: readonly Operation[], maxPayloadBytes: number): Operation[][] {

@@ -49,6 +49,7 @@ import { SeenIndexes } from './seen-indexes.js';
 import { Shutdown } from './shutdown.js';
 import { SingleSink } from './sinks.js';
 import { Snapshots } from './snapshots.js';
+import type { StampedCalls } from './stamped-calls.js';
 import { nameTrace, type TraceSource } from './trace-source.js';
 import { type BoundSteps, bindSteps } from './transactions/bound-steps.js';
 import { Coordinator } from './transactions/coordinator.js';
@@ -110,6 +111,8 @@ export class Client extends AdministeredClient implements RingraftClient {
   readonly ordered: OrderedCalls;
   /** @internal See `pagedWritesOf`. */
   readonly paged: PagedWrites;
+  /** @internal See `stampedCallsOf`. */
+  readonly stamped: StampedCalls;
   private readonly levels: LevelWait;
   private readonly oldValues: OldValues;
   private readonly transactions: Transactions;
@@ -181,6 +184,7 @@ export class Client extends AdministeredClient implements RingraftClient {
     const { buckets, scans } = this;
     const stepParts = { ...parts, levels, scans, lead, newIdentity, checkOpen };
     this.steps = bindSteps(stepParts);
+    this.stamped = { ...parts, buckets, timeoutMs, submit: lead, unique: () => this.steps.unique };
     routes.onNewHistory = () => {
       this.steps = bindSteps(stepParts);
       seen.clear();
@@ -361,7 +365,7 @@ export class Client extends AdministeredClient implements RingraftClient {
           if (onGone !== undefined && isGone(last)) onGone(last).then(resolve, reject);
           else reject(last);
         };
-        if (isUnlookedFor(error))
+        if (isUnlookedFor(error) && operation.stamp === undefined)
           this.steps.unique.write(operation, pending.deadlineMs).then(convert).then(resolve, end);
         else end(error);
       };

@@ -12,7 +12,13 @@
  */
 import { type Clock, type NodeId, type Random, RingraftError, withItem } from '../../base/index.js';
 import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/index.js';
-import { decodeResultBatch, type OperationResult, okCode, type ResultBatch } from '../../protocol/wire/index.js';
+import {
+  decodeResultBatch,
+  isStampRefusal,
+  type OperationResult,
+  okCode,
+  type ResultBatch,
+} from '../../protocol/wire/index.js';
 import { AnyNode } from './any-node.js';
 import { Attempts } from './attempts.js';
 import { BatchRouter } from './batch-router.js';
@@ -257,7 +263,7 @@ export class OperationPipeline {
     if (pending === undefined) return;
     if (result.code === okCode && !pending.isMerging) this.attempts.noteAnswer(pending, result.requestId, nowMs);
     const isCurrent = this.attempts.end(pending, result.requestId);
-    if (result.code === okCode) {
+    if (result.code === okCode || isStampRefusal(result.code)) {
       const { sink } = pending;
       if (isCurrent) this.pacing.noteAnswer(nowMs - pending.sentMs);
       if (result.appliedIndex > 0)

@@ -63,6 +63,24 @@ function trimOperation({ id }: MapBucket, { key, below, maxCount }: Trim): Opera
   return { ...writeOperation(OperationKind.Trim, id, key, value, {}), expectedRevision: below };
 }
 
+export const placedTrimOperation = (bucket: MapBucket, trim: Trim): Operation =>
+  placedIn(bucket, trimOperation(bucket, trim));
+
+/** See `OrderedCalls.write`. */
+export function orderedWriteOperation(
+  bucket: MapBucket,
+  key: Key,
+  what: Buffer | Mark,
+  options: OrderedWriteOptions,
+): Operation {
+  const operation =
+    typeof what === 'number'
+      ? writeOperation(OperationKind.Delete, bucket.id, key, Buffer.of(what), options)
+      : writeOperation(OperationKind.Put, bucket.id, key, what, options);
+  if (options.ifRevision !== undefined) operation.condition = ConditionKind.LastRevision;
+  return placedIn(bucket, operation);
+}
+
 /** The methods that take a `MapBucket` reject with NOT_FOUND if it was removed, even if another has its name now. */
 export class OrderedCalls {
   constructor(private readonly parts: OrderedCallsParts) {}
@@ -89,12 +107,8 @@ export class OrderedCalls {
 
   /** Writes a value, or a marker whether or not the key exists. Returns the revision. */
   async write(bucket: MapBucket, key: Key, what: Buffer | Mark, options: OrderedWriteOptions): Promise<number> {
-    const operation =
-      typeof what === 'number'
-        ? writeOperation(OperationKind.Delete, bucket.id, key, Buffer.of(what), options)
-        : writeOperation(OperationKind.Put, bucket.id, key, what, options);
-    if (options.ifRevision !== undefined) operation.condition = ConditionKind.LastRevision;
-    return (await this.parts.submit(placedIn(bucket, operation), options.timeoutMs ?? this.parts.timeoutMs)).revision;
+    const operation = orderedWriteOperation(bucket, key, what, options);
+    return (await this.parts.submit(operation, options.timeoutMs ?? this.parts.timeoutMs)).revision;
   }
 
   /** Returns the number of dropped versions for each key. */
@@ -105,7 +119,7 @@ export class OrderedCalls {
 
   /** Like `trim`, for one key. */
   async trimKey(bucket: MapBucket, trim: Trim, timeoutMs = this.parts.timeoutMs): Promise<number> {
-    return (await this.parts.submit(placedIn(bucket, trimOperation(bucket, trim)), timeoutMs)).number;
+    return (await this.parts.submit(placedTrimOperation(bucket, trim), timeoutMs)).number;
   }
 
   /**

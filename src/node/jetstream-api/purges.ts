@@ -4,9 +4,17 @@
  * Invariant: only versions that existed when the request was read are removed. So, unlike in JetStream, a key that is
  * written during a purge keeps its new value.
  */
-import { highest, mapKey, RingraftError } from '../../base/index.js';
-import { orderedCallsOf, type Trim } from '../../client/direct/index.js';
-import { echoedIn, filterOfAll, type KeyFilter, Mark, unfitForSubject } from '../../protocol/wire/index.js';
+import { afterEffect, highest, mapKey, RingraftError } from '../../base/index.js';
+import { orderedCallsOf, placedTrimOperation, type Trim } from '../../client/direct/index.js';
+import {
+  echoedIn,
+  filterOfAll,
+  type KeyFilter,
+  Mark,
+  type Operation,
+  type OperationResult,
+  unfitForSubject,
+} from '../../protocol/wire/index.js';
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { badRequest, noStream, type Refusal, unserved } from './errors.js';
 import { outlinePages, selectionIn } from './messages.js';
@@ -18,6 +26,7 @@ export type PurgeRequest = { readonly filter?: unknown; readonly seq?: unknown; 
 /** The keys of one purge are held in memory. */
 const maxPurgedBytes = 32 * 1024 * 1024;
 const keyOverheadBytes = 128;
+const maxTrimsInFlight = 1024;
 
 type Listed = { readonly key: Buffer; readonly revisions: number[] };
 
@@ -69,6 +78,25 @@ export async function dropMessages(
   dropped: (revisions: readonly number[]) => readonly number[],
 ): Promise<number> {
   return trim(parts, bucket, trimsOf(await listed(parts, bucket, filter), dropped));
+}
+
+/** Removes all messages of the matching keys, with operations that `send` executes. Returns the number of messages. */
+export async function dropMessagesWith(
+  parts: StreamParts,
+  bucket: OrderedBucket,
+  filter: KeyFilter,
+  send: (operation: Operation) => Promise<OperationResult>,
+): Promise<number> {
+  const trims = trimsOf(await listed(parts, bucket, filter), (revisions) => revisions);
+  let count = 0;
+  for (let at = 0; at < trims.length; at += maxTrimsInFlight) {
+    const sent = trims.slice(at, at + maxTrimsInFlight).map((one) => send(placedTrimOperation(bucket, one)));
+    for (const outcome of await Promise.allSettled(sent)) {
+      if (outcome.status === 'rejected') throw trims.length === 1 ? outcome.reason : afterEffect(outcome.reason);
+      count += outcome.value.number;
+    }
+  }
+  return count;
 }
 
 const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0;

@@ -7,6 +7,7 @@ import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer, statusAnswer } from './answers.js';
 import type { Consumers } from './consumers/consumers.js';
 import { invalidJson, type Refusal, refusalOf, unserved } from './errors.js';
+import type { WriteOrder } from './ordering/write-order.js';
 import { purgeStream } from './purges.js';
 import { findMessage, type MessageQuery } from './reads.js';
 import { configureStream, deleteStream } from './stream-commands.js';
@@ -19,6 +20,7 @@ export type HandlerParts = StreamParts & {
   /** Undefined for a request on the default subjects. */
   readonly domain: string | undefined;
   readonly consumers: Consumers;
+  readonly order: WriteOrder;
 };
 
 type Body = Readonly<Record<string, unknown>>;

@@ -22,6 +22,7 @@ import type { Answer } from './answers.js';
 import { Consumers, type ConsumersParts } from './consumers/consumers.js';
 import { maxPullRequestBytes } from './consumers/pull-request.js';
 import { DefaultSubjects } from './default-subjects.js';
+import { WriteOrder } from './ordering/write-order.js';
 import { type ElectionParts, ReceiverElection, receiveOnEveryNode } from './receiver/election.js';
 import type { WriteSink } from './receiver/intake.js';
 import { WriteSubjects } from './receiver/write-subjects.js';
@@ -93,8 +94,9 @@ export class JetStreamService implements JetStreamApi {
     const consumers = new Consumers({ ...delivery, bus, client, logger, mayAnswer });
     this.consumers = consumers;
     this.responder = responder;
+    const order = new WriteOrder(client);
     const routeFor = (domain: string | undefined): Route =>
-      this.routeOf({ client, domain, consumers, managesBuckets, ordered: delivery.watches.ordered });
+      this.routeOf({ client, domain, consumers, order, managesBuckets, ordered: delivery.watches.ordered });
     const [inDomain, withoutDomain] = [routeFor(domain), routeFor(undefined)];
     const { reception = fixedReception(bus), node } = options;
     const subjects = new WriteSubjects();

@@ -2,13 +2,32 @@
  * Writes from JetStream clients, which publish to the subject of a key. Their headers become conditions and options.
  */
 
-import { afterEffect, messageTtlOf } from '../../base/index.js';
-import { orderedCallsOf, type WriteOptions } from '../../client/direct/index.js';
+import { afterEffect, emptyBytes, messageTtlOf } from '../../base/index.js';
+import {
+  orderedCallsOf,
+  orderedWriteOperation,
+  type Submit,
+  stampedCallsOf,
+  type WriteOptions,
+  writeOperation,
+} from '../../client/direct/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
-import { filterOfAll, hasWildcards, Mark, unfitForSubject } from '../../protocol/wire/index.js';
-import { isOrdered, type OrderedBucket } from '../watch/index.js';
+import {
+  filterOfAll,
+  hasWildcards,
+  type MapBucket,
+  Mark,
+  type Operation,
+  OperationKind,
+  unfitForSubject,
+} from '../../protocol/wire/index.js';
+import { isOrdered } from '../watch/index.js';
 import { badRequest, otherStream, type Refusal } from './errors.js';
-import { dropMessages } from './purges.js';
+import { fenceOperation } from './ordering/fences.js';
+import type { WritePlan } from './ordering/write-chain.js';
+import type { WriteOrder } from './ordering/write-order.js';
+import { dropMessages, dropMessagesWith } from './purges.js';
+import type { Arrival } from './receiver/tenure.js';
 import { firstToken, leaderlessRefusal, onBucket, type StreamParts, streamOf } from './streams.js';
 
 const headerNames = {
@@ -22,6 +41,14 @@ const headerNames = {
   origin: 'Nats-Request-Info',
 } as const;
 const known: ReadonlySet<string> = new Set(Object.values(headerNames));
+
+type WriteRequest = {
+  readonly key: string;
+  /** The value, or the marker of a removal. */
+  readonly what: Buffer | Mark;
+  readonly options: WriteOptions;
+  readonly isPurge: boolean;
+};
 
 type PublishAck = { readonly stream: string; readonly seq: number; readonly domain: string | undefined };
 
@@ -52,12 +79,12 @@ function optionsOf(headers: BusHeaders, isDeletion: boolean): WriteOptions | Ref
 
 /**
  * `target` is the subject after `$KV.`: a bucket and a key. Rejects with a RingraftError if the store refuses the
- * write.
+ * write. Writes with an `arrival` take effect in the order of the calls.
  */
 export async function write(
-  parts: StreamParts & { readonly domain: string | undefined },
+  parts: StreamParts & { readonly domain: string | undefined; readonly order: WriteOrder },
   target: string,
-  { payload, headers = {}, hasBadHeaders }: BusMessage,
+  { payload, headers = {}, hasBadHeaders, arrival }: BusMessage & { readonly arrival?: Arrival | undefined },
 ): Promise<PublishAck | Refusal> {
   if (hasBadHeaders === true) return badRequest('the headers are malformed, or too long');
   const name = firstToken(target);
@@ -74,24 +101,20 @@ export async function write(
   const isDeletion = operation !== 'PUT';
   const options = optionsOf(headers, isDeletion);
   if ('error' in options) return options;
-  const { client, domain } = parts;
-  return onBucket(client, name, async (bucket) => {
-    if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.', bucket);
-    if (isOrdered(bucket)) {
-      const what = isDeletion ? markOf(operation, headers) : payload;
-      const purged = operation === 'PURGE' && hasWildcards(key) ? await purgeMatching(parts, bucket, key, options) : 0;
-      if (typeof purged !== 'number') return purged;
-      try {
-        return { stream, seq: await orderedCallsOf(client).write(bucket, key, what, options), domain };
-      } catch (error) {
-        throw purged === 0 ? error : afterEffect(error, 'the matching keys were purged');
-      }
-    }
-    const { revision } = isDeletion
-      ? await client.delete(name, key, operation === 'PURGE' ? { ...options, purge: true } : options)
-      : await client.put(name, key, payload, options);
-    return { stream, seq: revision, domain };
-  });
+  const request = {
+    key,
+    options,
+    what: isDeletion ? markOf(operation, headers) : payload,
+    isPurge: operation === 'PURGE',
+  };
+  const seq = await (arrival === undefined
+    ? onBucket(
+        parts.client,
+        name,
+        async (bucket) => refusalIn(bucket, request) ?? writeUnstamped(parts, bucket, request),
+      )
+    : parts.order.write(name, key, arrival, (bucket) => refusalIn(bucket, request) ?? planOf(parts, bucket, request)));
+  return typeof seq === 'number' ? { stream, seq, domain: parts.domain } : seq;
 }
 
 /** A marker has no TTL of its own. One that asks for a TTL stays for the bucket's `markerTtlMs`. */
@@ -100,17 +123,54 @@ function markOf(operation: string, headers: BusHeaders): Mark {
   return headers[headerNames.ttl] === undefined ? Mark.Purge : Mark.Transient;
 }
 
-/**
- * In JetStream, a purge of a key with wildcards also removes the keys that match. `>` is refused, because NATS lets a user
- * with a permission for one token (`*`) publish to it. Returns the number of removed messages.
- */
-async function purgeMatching(
-  parts: StreamParts,
-  bucket: OrderedBucket,
-  key: string,
-  { ifRevision }: WriteOptions,
-): Promise<Refusal | number> {
-  if (key.split('.').includes('>') || ifRevision !== undefined)
-    return badRequest('a purge of several keys has no > and no expected sequence: purge the stream with a filter');
-  return dropMessages(parts, bucket, filterOfAll([key]), (revisions) => revisions);
+/** In JetStream, a purge of a key with wildcards also removes the keys that match. */
+const purgesMatches = ({ key, isPurge }: WriteRequest): boolean => isPurge && hasWildcards(key);
+
+function refusalIn(bucket: MapBucket, request: WriteRequest): Refusal | undefined {
+  if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.', bucket);
+  if (!isOrdered(bucket) || !purgesMatches(request)) return undefined;
+  // NATS lets a user with a permission for one token (`*`) publish to `>`.
+  return request.key.split('.').includes('>') || request.options.ifRevision !== undefined
+    ? badRequest('a purge of several keys has no > and no expected sequence: purge the stream with a filter')
+    : undefined;
+}
+
+/** `purged` is the number of messages that were removed before the marker is written. */
+const afterPurge = <T>(purged: number, marking: Promise<T>): Promise<T> =>
+  purged === 0
+    ? marking
+    : marking.catch((error) => Promise.reject(afterEffect(error, 'the matching keys were purged')));
+
+/** While every node receives, the writes that reach one node keep their order unless one must wait or be retried. */
+async function writeUnstamped(parts: StreamParts, bucket: MapBucket, request: WriteRequest): Promise<number> {
+  const { client } = parts;
+  const { key, what, options, isPurge } = request;
+  if (isOrdered(bucket)) {
+    const purged = purgesMatches(request) ? await dropMessages(parts, bucket, filterOfAll([key]), (all) => all) : 0;
+    return afterPurge(purged, orderedCallsOf(client).write(bucket, key, what, options));
+  }
+  const { revision } =
+    typeof what === 'number'
+      ? await client.delete(bucket.name, key, isPurge ? { ...options, purge: true } : options)
+      : await client.put(bucket.name, key, what, options);
+  return revision;
+}
+
+function planOf(parts: StreamParts, bucket: MapBucket, request: WriteRequest): WritePlan {
+  const { key, what, options, isPurge } = request;
+  if (!isOrdered(bucket)) {
+    const removal = isPurge ? OperationKind.Purge : OperationKind.Delete;
+    return typeof what === 'number'
+      ? { operation: writeOperation(removal, bucket.id, key, emptyBytes, options) }
+      : { operation: writeOperation(OperationKind.Put, bucket.id, key, what, options) };
+  }
+  const operation = orderedWriteOperation(bucket, key, what, options);
+  if (!purgesMatches(request)) return { operation };
+  const steps = async (submit: Submit) => {
+    const send = (step: Operation) => submit(step, stampedCallsOf(parts.client).timeoutMs);
+    // Without this fence, an earlier write that has timed out could take effect after the keys are listed.
+    await send(fenceOperation(operation.key));
+    return afterPurge(await dropMessagesWith(parts, bucket, filterOfAll([key]), send), send(operation));
+  };
+  return { operation, steps };
 }

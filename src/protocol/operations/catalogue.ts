@@ -327,11 +327,12 @@ export const operations = {
 export type OperationName = keyof typeof operations;
 export const operationNames = Object.keys(operations) as readonly OperationName[];
 
-const pageNames: Readonly<Record<number, string>> = {
+const internalNames: Readonly<Record<number, string>> = {
   [OperationKind.PutPage]: 'import',
   [OperationKind.RestorePage]: 'restore',
+  [OperationKind.Fence]: 'fence',
 };
 
 /** Returns the user-facing name for a wire operation code. */
 export const nameOfKind = (kind: number): string =>
-  operationNames.find((name) => operations[name].kind === kind) ?? pageNames[kind] ?? `kind ${kind}`;
+  operationNames.find((name) => operations[name].kind === kind) ?? internalNames[kind] ?? `kind ${kind}`;

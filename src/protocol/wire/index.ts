@@ -59,3 +59,4 @@ export * from './value-sizes.js';
 export * from './versions.js';
 export * from './watched-versions.js';
 export * from './wildcard-filter.js';
+export * from './write-stamps.js';

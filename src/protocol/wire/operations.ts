@@ -16,6 +16,7 @@ import type { BucketId } from '../../base/index.js';
  * - `Barrier` changes nothing. A backup captures the shard as of this entry.
  * - `UniqueFields` and `Restore`: see `unique.ts` and `backups.ts`.
  * - `PutPage` and `RestorePage`: see `key-pages.ts`.
+ * - `Fence` gives the shard to a JetStream receiver: see `write-stamps.ts`.
  */
 export const CommandKind = {
   Put: 1,
@@ -43,6 +44,7 @@ export const CommandKind = {
   RestorePage: 105,
   Split: 110,
   Recover: 111,
+  Fence: 112,
 } as const;
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
 
@@ -84,6 +86,7 @@ export const OperationKind = {
   Replay: 42,
   PutPage: 43,
   RestorePage: 44,
+  Fence: 45,
 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
@@ -142,6 +145,8 @@ export type Command = {
   lease?: Buffer;
   /** The buckets to which the command may not add bytes (`encodeFullBuckets`). Absent: none. */
   fullBuckets?: Buffer;
+  /** The place of a JetStream write in its receiver's order (`encodeStamp`). */
+  stamp?: Buffer;
   /** An existing key keeps its expiry time, and `expiresAtMs` applies only to a new key. Absent instead of false. */
   keepsTtl?: boolean;
 };
@@ -188,6 +193,8 @@ export type Operation = {
   lease?: Buffer;
   /** The caller's trace context (`encodeTrace`). Absent: the call is not traced. */
   trace?: Buffer;
+  /** As in `Command`. */
+  stamp?: Buffer;
   /** As in `Command`. */
   keepsTtl?: boolean;
 };

@@ -145,7 +145,8 @@ export class Coordinator {
     request: Identity | undefined,
     timeoutMs: number,
   ): Promise<TransactionAnswer> {
-    const { clock, random, routes, submit } = this.parts;
+    const { clock, random, routes } = this.parts;
+    const { commit = this.parts.submit } = transaction;
     const deadlineMs = clock.nowMs() + timeoutMs;
     const turns = new Turns(this.parts);
     for (let retries = 0; ; retries++) {
@@ -158,7 +159,7 @@ export class Coordinator {
           { kind: StepKind.Transact, ...own, maxJsonBytes: transaction.maxJsonBytes ?? 0 },
           request ?? this.identityFor(own),
         );
-        const answer = answerIn(await submit(step, leftMs));
+        const answer = answerIn(await commit(step, leftMs));
         // Aborted means that a split has put the keys into different shards.
         if (answer.status !== TransactionStatus.Aborted) return answer;
       } else {
@@ -244,7 +245,8 @@ export class Coordinator {
     timeoutMs: number,
   ): Promise<TransactionAnswer | undefined> {
     const { home, maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt } = transaction;
-    const { clock, submit } = this.parts;
+    const { clock } = this.parts;
+    const { commit = this.parts.submit } = transaction;
     const attempt = Buffer.from(this.parts.newIdentity(), 'latin1');
     const keys = others.flatMap(keysIn);
     const beganMs = clock.nowMs();
@@ -271,7 +273,7 @@ export class Coordinator {
         maxJsonBytes,
       };
       branch = unknown;
-      const answer = answerIn(await submit(stepOperation(home, step, this.identityFor(own)), leftMs));
+      const answer = answerIn(await commit(stepOperation(home, step, this.identityFor(own)), leftMs));
       branch = answer.status === TransactionStatus.Done && answer.attempt.equals(attempt) ? answer.branch : Branch.None;
       if (answer.status === TransactionStatus.Aborted) return turns.noteLoss([home]);
       return told === prepared ? answer : withOthers(answer, prepared);

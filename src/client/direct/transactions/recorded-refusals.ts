@@ -13,12 +13,15 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Scoped } from './recorded-scope.js';
 import type { KnownTransaction } from './request.js';
+import type { Submit } from './steps.js';
 
 /** A branch that has a refusal is impossible: if the comparisons choose it, nothing is changed. */
 export type RefusableTransaction = KnownTransaction &
   Scoped & {
     readonly thenRefusals?: readonly OperationOutcome[];
     readonly elseRefusals?: readonly OperationOutcome[];
+    /** Sends the step that commits the transaction, in place of the coordinator's own `submit`. */
+    readonly commit?: Submit | undefined;
   };
 
 /** `place` is the position of the refused operation in its branch. */

@@ -29,7 +29,7 @@ import { contentionBackoff } from '../retry-policy.js';
 import type { Coordinator } from '../transactions/coordinator.js';
 import type { RefusableTransaction } from '../transactions/recorded-refusals.js';
 import type { KnownTransaction } from '../transactions/request.js';
-import type { Identity } from '../transactions/steps.js';
+import type { Identity, Submit } from '../transactions/steps.js';
 import { type CheckedTransaction, type CheckOptions, revisionIs, type UniqueChecks } from './checks.js';
 import { NewValueForecast } from './forecast.js';
 import { nextIdentity } from './identity.js';
@@ -122,14 +122,15 @@ export class UniqueWrites {
   }
 
   /** Runs a refused put, increment or append as a transaction with a uniqueness check. */
-  async write(operation: Operation, deadlineMs: number): Promise<OperationResult> {
+  async write(operation: Operation, deadlineMs: number, commit?: Submit): Promise<OperationResult> {
     const { kind, bucketId, lease, clientId, sequence } = operation;
     if (lease !== undefined) {
       const message = 'a key that hangs on a lease brings in no value that may exist once: put it without the lease';
       throw new RingraftError('BAD_REQUEST', message);
     }
     const identity = clientId.length === 0 ? undefined : { clientId, sequence };
-    const result = resultOf(await this.run(transactionOf(operation), identity, deadlineMs - this.parts.clock.nowMs()));
+    const transaction = { ...transactionOf(operation), commit };
+    const result = resultOf(await this.run(transaction, identity, deadlineMs - this.parts.clock.nowMs()));
     if (kind === OperationKind.Put) this.forecast.noteNewValue(bucketId);
     return result;
   }
@@ -157,7 +158,7 @@ export class UniqueWrites {
    * every client starts there to find the first response for that id.
    */
   private expectsRefusal(operation: Operation): boolean {
-    if (this.forecast.isEmpty || operation.kind !== OperationKind.Put) return false;
+    if (this.forecast.isEmpty || operation.kind !== OperationKind.Put || operation.stamp !== undefined) return false;
     const { bucketId, clientId, lease, trace } = operation;
     return this.forecast.notePut(bucketId) && clientId.length === 0 && lease === undefined && trace === undefined;
   }

@@ -12,7 +12,7 @@ export type Fence = {
   readonly formerEpoch: number;
   /** The log time between that write and the fence. Infinite if there was none. */
   readonly idleMs: number;
-  /** When this node learned the outcome, on its monotonic clock. */
+  /** The latest time at which the leader can have proposed the fence, on this node's monotonic clock. */
   readonly confirmedMs: number;
 };
 

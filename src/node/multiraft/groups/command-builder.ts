@@ -35,6 +35,7 @@ const commandKinds = {
   [OperationKind.Replay]: CommandKind.Replay,
   [OperationKind.PutPage]: CommandKind.PutPage,
   [OperationKind.RestorePage]: CommandKind.RestorePage,
+  [OperationKind.Fence]: CommandKind.Fence,
 } as const;
 
 /** The command kind for an operation. Undefined for reads and unknown operations. */
@@ -124,8 +125,9 @@ export class CommandBuilder {
     const isItsOwn = operation.clientId.length > 0;
     const clientId = isItsOwn ? mapKey(operation.clientId) : batch.clientId;
     const ackedBelow = isItsOwn ? 0 : batch.ackedBelow;
-    const { key, value, expectedValue, lease } = operation;
-    const bytes = key.length + value.length + expectedValue.length + (lease?.length ?? 0) + commandOverheadBytes;
+    const { key, value, expectedValue, lease, stamp } = operation;
+    const optionalBytes = (lease?.length ?? 0) + (stamp?.length ?? 0);
+    const bytes = key.length + value.length + expectedValue.length + optionalBytes + commandOverheadBytes;
     const command: Command = {
       kind,
       bucketId: operation.bucketId,
@@ -143,6 +145,7 @@ export class CommandBuilder {
       versionsTtlMs: 0,
     };
     if (lease !== undefined) command.lease = lease;
+    if (stamp !== undefined) command.stamp = stamp;
     if (operation.keepsTtl === true) command.keepsTtl = true;
     if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
     const oldBytes = this.oldBytesOf?.(command) ?? 0;

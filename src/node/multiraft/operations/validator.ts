@@ -5,12 +5,20 @@
  * crash every replica at every restart.
  */
 
-import { emptyBytes, levelFor, type NodeId, orderedPrefixBytes, supports } from '../../../base/index.js';
+import {
+  emptyBytes,
+  levelFor,
+  type NodeId,
+  orderedPrefixBytes,
+  supports,
+  systemBucketId,
+} from '../../../base/index.js';
 import {
   ConditionKind,
   ConsistencyLevel,
   isLeaseKind,
   isReadKind,
+  isValidStamp,
   longestInEdit,
   type MapBucket,
   maxTtlMs,
@@ -89,6 +97,17 @@ function faultOfForm(operation: Operation): string | undefined {
   return level > ConsistencyLevel.One ? `unknown consistency level: ${level}` : undefined;
 }
 
+/** Returns why the stamp is invalid, or missing from a fence. */
+function faultOfStamp(operation: Operation, bucket: MapBucket | undefined): string | undefined {
+  const { kind, stamp, sequence, bucketId, value } = operation;
+  if (kind === OperationKind.Fence && (stamp === undefined || bucketId !== systemBucketId || value.length > 0))
+    return 'a fence requires a stamp, bucket 0 and an empty value';
+  if (stamp === undefined) return undefined;
+  if (!isValidStamp(stamp)) return 'invalid stamp';
+  const isLogged = isWrite(operation) && bucket?.merging === undefined;
+  return isLogged && sequence > 0 ? undefined : 'a stamp requires a write with a sequence, in a bucket with leaders';
+}
+
 /** Returns which size limit the key or value exceeds, if any. */
 export function faultOfSize(
   operation: Pick<Operation, 'key' | 'value' | 'expectedValue'>,
@@ -115,7 +134,7 @@ function fullDiskMessage(node: NodeId, isLogFull: boolean): string {
 
 /**
  * Whether the operation counts against the memory limit. Removals do not, unless they return the value. Neither do
- * transaction decisions and lease operations.
+ * transaction decisions, fences and lease operations.
  */
 const takesMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
   !isReadKind(kind) &&
@@ -123,6 +142,7 @@ const takesMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
   (kind !== OperationKind.Delete || maxOldValueBytes > 0) &&
   kind !== OperationKind.Purge &&
   kind !== OperationKind.Trim &&
+  kind !== OperationKind.Fence &&
   kind !== OperationKind.Decision;
 
 export type ValidatorParts = {
@@ -142,11 +162,12 @@ export class Validator {
   refusalOf(operation: Operation, bucket: MapBucket | undefined, mapEpoch: number): OperationResult | undefined {
     const { maps, store } = this.parts;
     const { requestId } = operation;
-    const form = faultOfForm(operation);
+    const form = faultOfForm(operation) ?? faultOfStamp(operation, bucket);
     if (form !== undefined) return errorResult(requestId, 'BAD_REQUEST', form);
     // A started transaction must finish even if its bucket was removed. `StepValidator` checks the buckets of other
     // steps.
-    if (!isOfTransaction(operation) && (bucket === undefined || store.isDropped(bucket.id))) {
+    const needsBucket = !isOfTransaction(operation) && operation.kind !== OperationKind.Fence;
+    if (needsBucket && (bucket === undefined || store.isDropped(bucket.id))) {
       const { code, message } = maps.refusalOf(operation.bucketId, mapEpoch);
       return errorResult(requestId, code, message);
     }
@@ -216,6 +237,9 @@ export class Validator {
     if (isOfTransaction(operation) && !supports(maps.featureLevel, 'transactions')) {
       return `this node has not heard yet that every node knows transactions (feature level ${levelFor('transactions')})`;
     }
+    if (operation.stamp !== undefined && !supports(maps.featureLevel, 'writeStamps')) {
+      return `this node has not heard yet that every node checks stamps (feature level ${levelFor('writeStamps')})`;
+    }
     if (answers.inflight >= maxInflightOperations) return `${answers.inflight} operations are in flight on this node`;
     if (memory !== undefined && takesMemory(operation)) {
       const refusal = memory.refusalOf(writtenBytesOf(operation), answers.bytesAheadOf(operation));
@@ -243,8 +267,10 @@ export class Validator {
   /** Whether a node with a full disk accepts this write, because it frees space and the log can hold it. */
   isTakenWhileFull({ kind, maxOldValueBytes }: Operation): boolean {
     const isRemoval = kind === OperationKind.Delete || kind === OperationKind.Purge || kind === OperationKind.Trim;
+    // A JetStream client's removal may need a fence first.
+    const isNeeded = isRemoval || kind === OperationKind.Fence;
     // A removal that returns the old value keeps that value on disk, with its request record.
-    return isRemoval && maxOldValueBytes === 0 && this.parts.wal.fullSinceMs === undefined;
+    return isNeeded && maxOldValueBytes === 0 && this.parts.wal.fullSinceMs === undefined;
   }
 
   /** Returns an error if the leader cannot accept the operation, because its state is stuck or its disk is full. */

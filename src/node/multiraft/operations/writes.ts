@@ -93,7 +93,8 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     const { kind } = operation;
     if (kind === OperationKind.Delete || kind === OperationKind.Purge || kind === OperationKind.Trim)
       this.counters.deletes++;
-    else this.counters.puts += isPageKind(kind) ? countOfPage(operation.value, kind === OperationKind.RestorePage) : 1;
+    else if (kind !== OperationKind.Fence)
+      this.counters.puts += isPageKind(kind) ? countOfPage(operation.value, kind === OperationKind.RestorePage) : 1;
     if (bucket !== undefined && isRefusedByShard(operation, bucket, this.parts.maps.featureLevel)) {
       turnIntoRefusal(operation, bucketLimitWords(bucket));
     }
@@ -261,10 +262,14 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       const { operation } = pending;
       const result = okResult(operation.requestId, outcome.revision, outcome.found);
       result.appliedIndex = index;
-      if (operation.maxOldValueBytes > 0) {
+      if (operation.maxOldValueBytes > 0 || operation.kind === OperationKind.Fence) {
         result.found = outcome.oldValue !== undefined;
         result.value = outcome.oldValue ?? emptyBytes;
       }
+      if (operation.kind === OperationKind.Fence)
+        result.ageMs = Math.floor(
+          msBetween((pending.steps as WriteSteps).proposedAt, momentOf(this.parts.clock.nowMs())),
+        );
       if (outcome.number !== undefined) result.number = outcome.number;
       if (outcome.code !== okCode) {
         result.code = outcome.code;

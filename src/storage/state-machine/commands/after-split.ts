@@ -3,6 +3,7 @@ import { emptyBytes } from '../../../base/index.js';
 import {
   Branch,
   type Command,
+  CommandKind,
   encodeTransactionAnswer,
   keysOfStep,
   okCode,
@@ -18,7 +19,8 @@ import { hasKey } from './command-kinds.js';
 /** Whether the command belongs to another shard. A `Finish` step never does, because each half unlocks its own keys. */
 export function isElsewhere(shard: ShardState, command: Command, step: TransactionStep | undefined): boolean {
   if (shard.keptArc === undefined) return false;
-  const isAboutKey = step === undefined ? hasKey(command) : step.kind !== StepKind.Finish;
+  const isAboutKey =
+    step === undefined ? hasKey(command) || command.kind === CommandKind.Fence : step.kind !== StepKind.Finish;
   return isAboutKey && shard.hasLost(command.key);
 }
 

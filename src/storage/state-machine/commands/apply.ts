@@ -10,6 +10,7 @@
  * 5. A command on a key that a transaction has locked does nothing and is not remembered. The leader proposes it again.
  * 6. A command on a key that a split has moved away does nothing and is not remembered either. The client retries at
  *    the other half, which has inherited this shard's remembered outcomes.
+ * 7. A command that is refused for its stamp does nothing and is not remembered, so its request id stays unused.
  */
 import { assert, supports } from '../../../base/index.js';
 import {
@@ -18,6 +19,7 @@ import {
   CommandKind,
   ConditionKind,
   codeNumber,
+  decodeStamp,
   type KeyName,
   okCode,
   type TransactionStep,
@@ -156,11 +158,20 @@ export class Applier {
         outcomes[at] = elsewhereOutcome;
         continue;
       }
-      const remembered = memory.recall(command);
-      const outcome = remembered ?? this.applyCommand(shard, command, lookedUp, steps?.[at], memory);
+      const stamp = command.stamp && decodeStamp(command.stamp);
+      if (stamp !== undefined && command.kind === CommandKind.Fence) {
+        outcomes[at] = shard.receiver.fence(stamp, shard.arc, shard.timeMs);
+        continue;
+      }
+      const refusal = stamp && shard.receiver.refusalOf(stamp);
+      const decided = memory.recall(command) ?? refusal;
+      const outcome = decided ?? this.applyCommand(shard, command, lookedUp, steps?.[at], memory);
       outcomes[at] = outcome;
       const isFinal = outcome !== lockedOutcome && outcome !== scatteredOutcome;
-      if (remembered === undefined && isFinal) memory.remember(command, outcome);
+      if (decided === undefined && isFinal) memory.remember(command, outcome);
+      // A write that lacks a uniqueness check comes again as a transaction, and its successors must wait for that.
+      if (stamp !== undefined && isFinal)
+        shard.receiver.pass(stamp, refusal === undefined && outcome.code !== notUnique, shard.timeMs);
     }
     memory.finish(entry.index);
     return outcomes;

@@ -27,7 +27,7 @@ import { split } from './split.js';
 import { touch } from './touch.js';
 import { trim } from './trim.js';
 
-/** Every kind except transactions and pages, which involve several keys. */
+/** Every kind except fences, and transactions and pages, which involve several keys. */
 const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.Put]: put,
   [CommandKind.Delete]: deleteOrMark,

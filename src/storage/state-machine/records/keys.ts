@@ -61,6 +61,7 @@ export const SystemKind = {
   Arc: 40,
   FailoverLog: 41,
   BucketHeads: 42,
+  Receiver: 43,
 } as const;
 export type SystemKind = (typeof SystemKind)[keyof typeof SystemKind];
 
@@ -83,6 +84,7 @@ export const shardRecords = [
   SystemKind.Arc,
   SystemKind.FailoverLog,
   SystemKind.BucketHeads,
+  SystemKind.Receiver,
 ] as const;
 
 /** The records that are local to a replica. They are removed with the shard, but are not in snapshots. */
@@ -99,6 +101,7 @@ export const singleRecords: readonly SystemKind[] = [
   SystemKind.Arc,
   SystemKind.FailoverLog,
   SystemKind.BucketHeads,
+  SystemKind.Receiver,
 ];
 
 export const lastBucketId = 0xffff as BucketId;

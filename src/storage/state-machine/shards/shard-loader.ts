@@ -15,6 +15,7 @@ import { readAll } from '../records/ranges.js';
 import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { replayOutcomes } from '../sessions/outcome-record.js';
 import { BucketHeads } from './bucket-heads.js';
+import { ReceiverState } from './receiver-state.js';
 import { decodeDroppedBuckets, decodeKeptArc } from './shard-records.js';
 import type { ShardState } from './shard-state.js';
 
@@ -35,19 +36,19 @@ export async function loadShard(
     SystemKind.DroppedBuckets,
     SystemKind.FailoverLog,
     SystemKind.BucketHeads,
+    SystemKind.Receiver,
   ] as const;
   const others = [SystemKind.FieldIndexes, SystemKind.UniqueFields, SystemKind.Cuts, SystemKind.Arc] as const;
   const keys = [...[...kinds, ...others].map((kind) => systemKey(shardId, kind)), removalKey(shardId, 0)];
-  const [position, table, dropped, failovers, heads, indexes, unique, cuts, arc, removalsFrom] = await readAllSoundly(
-    engine,
-    keys,
-  );
+  const [position, table, dropped, failovers, heads, receiver, indexes, unique, cuts, arc, removalsFrom] =
+    await readAllSoundly(engine, keys);
   if (position === undefined) return false;
   shard.decodePosition(position);
   if (arc !== undefined) shard.keptArc = decodeKeptArc(arc);
   if (dropped !== undefined) shard.droppedBuckets = decodeDroppedBuckets(dropped);
   if (failovers !== undefined) shard.failoverLog = FailoverLog.decode(failovers);
   if (heads !== undefined) shard.heads = BucketHeads.decode(heads);
+  if (receiver !== undefined) shard.receiver = ReceiverState.decode(receiver);
   if (indexes !== undefined) shard.indexes = ShardIndexes.decode(indexes, (bucketId) => known.of(bucketId));
   if (unique !== undefined) shard.uniqueFields = UniqueFields.decode(unique);
   if (cuts !== undefined) shard.cuts = RememberedCuts.decode(cuts);

@@ -36,6 +36,7 @@ import { type SessionLimits, SessionTable } from '../sessions/sessions.js';
 import { BucketHeads } from './bucket-heads.js';
 import type { BucketTally } from './bucket-tally.js';
 import type { PendingWrites } from './pending-writes.js';
+import { ReceiverState } from './receiver-state.js';
 import { decodePosition, encodePosition, type KeptArc } from './shard-records.js';
 import { TransactionTable } from './transaction-table.js';
 
@@ -134,6 +135,7 @@ export class ShardState {
   indexes: ShardIndexes | undefined;
   uniqueFields = new UniqueFields();
   heads = new BucketHeads();
+  receiver = new ReceiverState();
   /**
    * The tallies of the buckets with a quota, if any. They are derived locally, and do not affect how entries are
    * applied.
@@ -299,6 +301,7 @@ export class ShardState {
       this.indexes.isChanged = false;
     }
     this.heads.writeTo(batch, this.shardId);
+    this.receiver.writeTo(batch, this.shardId);
     this.transactions.writeTo(batch);
     this.onWriting?.(batch);
   }

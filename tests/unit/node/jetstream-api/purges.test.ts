@@ -2,6 +2,7 @@
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { Trim } from '../../../../src/client/direct/index.js';
+import { WriteOrder } from '../../../../src/node/jetstream-api/ordering/write-order.js';
 import { purgeStream } from '../../../../src/node/jetstream-api/purges.js';
 import { configureStream } from '../../../../src/node/jetstream-api/stream-commands.js';
 import type { StreamParts } from '../../../../src/node/jetstream-api/streams.js';
@@ -62,7 +63,9 @@ test('a key that is written during a purge stays', async (t) => {
 test('a purge with a wildcard admits that it has removed keys if its marker is refused', async (t) => {
   const { parts, trimmed } = smallBucket();
   const message = { payload: Buffer.alloc(0), headers: { 'KV-Operation': 'PURGE' } };
-  const error = await t.throwsAsync(write({ ...parts, domain: undefined }, 'big.*', message as never));
+  const error = await t.throwsAsync(
+    write({ ...parts, domain: undefined, order: new WriteOrder(parts.client) }, 'big.*', message as never),
+  );
   t.like(error, { code: 'BUSY', happened: 'unknown' });
   t.true(trimmed.includes('k1'));
 });

@@ -1,0 +1,109 @@
+/**
+ * The unanswered writes to one bucket name. It resolves the name, and distributes the writes over their chains.
+ *
+ * Invariant: all chains write to the same bucket. When that bucket loses its name, every chain ends before the name is
+ * resolved again, so the writes reach its successor in arrival order.
+ */
+import { RingraftError } from '../../../base/index.js';
+import type { StampedCalls } from '../../../client/direct/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import type { MapBucket } from '../../../protocol/wire/index.js';
+import { type ArrivedWrite, WriteChain, type WritePlan } from './write-chain.js';
+
+export class BucketWrites {
+  /** By key. An ordered bucket has one chain, under the empty key. */
+  private readonly chains = new Map<string, WriteChain>();
+  /** The writes that wait for the name to be resolved. */
+  private held: ArrivedWrite[] = [];
+  private bucket: MapBucket | undefined;
+  /** Set once the map or a shard has shown that `bucket` has lost the name. */
+  private isGone = false;
+  private isResolving = false;
+
+  constructor(
+    private readonly calls: StampedCalls,
+    private readonly name: string,
+    /** Called when no write is left. */
+    private readonly onIdle: () => void,
+  ) {
+    this.bucket = calls.buckets.known(name);
+  }
+
+  add(write: ArrivedWrite): void {
+    this.dispatch(write);
+    this.advance();
+  }
+
+  private isStale(bucket: MapBucket): boolean {
+    const { buckets } = this.calls;
+    this.isGone ||= !buckets.isSame(bucket, buckets.known(this.name));
+    return this.isGone;
+  }
+
+  private dispatch(write: ArrivedWrite): void {
+    const { bucket } = this;
+    if (bucket === undefined || this.isStale(bucket)) {
+      this.held.push(write);
+      return;
+    }
+    try {
+      const plan = write.planIn(bucket);
+      if ('error' in plan) write.resolve(plan);
+      else this.chainOf(bucket, bucket.ordered === true ? '' : write.key, plan).add(write, plan);
+    } catch (error) {
+      write.reject(error);
+    }
+  }
+
+  private chainOf(bucket: MapBucket, key: string, { operation }: WritePlan): WriteChain {
+    const known = this.chains.get(key);
+    if (known !== undefined) return known;
+    const chain = new WriteChain({
+      calls: this.calls,
+      bucket,
+      position: ringHash(operation.key),
+      isStale: () => this.isStale(bucket),
+      onBucketGone: () => {
+        this.isGone = true;
+      },
+      onEnd: (unsent) => {
+        this.chains.delete(key);
+        for (const write of unsent) this.held.push(write);
+        this.advance();
+      },
+    });
+    this.chains.set(key, chain);
+    return chain;
+  }
+
+  private advance(): void {
+    if (this.isResolving || this.chains.size > 0) return;
+    if (this.held.length > 0) void this.resolve();
+    else this.onIdle();
+  }
+
+  private async resolve(): Promise<void> {
+    this.isResolving = true;
+    const former = this.bucket;
+    this.bucket = undefined;
+    this.isGone = false;
+    const count = this.held.sort((one, other) => one.number - other.number).length;
+    try {
+      this.bucket = await this.lookUp(former);
+      for (const write of this.held.splice(0)) this.dispatch(write);
+    } catch (error) {
+      // A write that arrived during the look-up may follow the creation of the bucket, so it gets another look-up.
+      for (const write of this.held.splice(0, count)) write.reject(error);
+    }
+    this.isResolving = false;
+    this.advance();
+  }
+
+  private async lookUp(former: MapBucket | undefined): Promise<MapBucket> {
+    const { buckets } = this.calls;
+    if (former === undefined || !buckets.isSame(former, buckets.known(this.name))) return buckets.find(this.name);
+    const next = await buckets.after(former);
+    if (next === undefined) throw new RingraftError('NOT_FOUND', `bucket ${this.name} was removed`);
+    return next;
+  }
+}

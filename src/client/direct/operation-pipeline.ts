@@ -131,7 +131,9 @@ export class OperationPipeline {
 
   private hasCapacityFor(pending: PendingOperation): boolean {
     if (this.queue.live.size >= this.parts.maxInFlight) return false;
-    return !pending.takesSequence || this.sequences.hasCapacity(this.parts.routes.routeAt(pending.ringPosition).id);
+    return (
+      !pending.takesSequence || this.sequences.hasCapacity(this.parts.routes.routeAt(pending.ringPosition).sessionShard)
+    );
   }
 
   private admitWaiting(): void {
@@ -145,7 +147,7 @@ export class OperationPipeline {
 
   private admit(pending: PendingOperation): void {
     if (pending.takesSequence) {
-      pending.shard = this.parts.routes.routeAt(pending.ringPosition).id;
+      pending.shard = this.parts.routes.routeAt(pending.ringPosition).sessionShard;
       pending.operation.sequence = this.sequences.take(pending.shard);
     }
     this.queue.live.add(pending);

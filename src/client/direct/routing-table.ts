@@ -27,6 +27,8 @@ import type { PendingOperation } from './pending-operation.js';
 
 export type ShardRoute = {
   readonly id: ShardId;
+  /** The shard that holds the sessions for these keys. Until a split is done, that may still be the original shard. */
+  readonly sessionShard: ShardId;
   readonly arcStart: number;
   readonly arcEnd: number;
   /** The target replicas, followed by the ones that are leaving. A leaving replica may lead until the move is done. */
@@ -67,7 +69,7 @@ export class RoutingTable {
   onOlderMap: () => void = () => {};
   /** Whether some nodes are much further away than others. */
   hasRegions = false;
-  /** Called when a newer map has split shards, with each new shard and the shard that held its keys before. */
+  /** Called when a newer map begins or ends a split, with each new shard and the shard that held its keys before. */
   onNewArcs: (halves: readonly (readonly [half: ShardId, whole: ShardId])[]) => void = () => {};
 
   constructor(
@@ -152,11 +154,22 @@ export class RoutingTable {
       const keep = leader !== undefined && replicas.includes(leader);
       const { id, arcStart, arcEnd } = shard;
       const majority = Math.floor((replicas.length - (shard.adding ?? 0)) / 2) + 1;
-      return { id, arcStart, arcEnd, replicas, majority, leader: keep ? leader : undefined, nextReplica: id };
+      const sessionShard = (shard.isSplitting && shard.split?.from) ?? id;
+      return {
+        id,
+        sessionShard,
+        arcStart,
+        arcEnd,
+        replicas,
+        majority,
+        leader: keep ? leader : undefined,
+        nextReplica: id,
+      };
     });
     this.founding = this.routes.filter((_, at) => shards[at]?.split === undefined);
     this.foundingStarts = this.founding.map(({ arcStart }) => arcStart);
-    if (before.length > 0 && !haveSameArcs(before, this.routes)) {
+    const haveSessionsMoved = before.some(({ sessionShard }, at) => sessionShard !== this.routes[at]?.sessionShard);
+    if (haveSessionsMoved || (before.length > 0 && !haveSameArcs(before, this.routes))) {
       const halves = this.routes.filter(({ id }) => !known.has(id));
       this.onNewArcs(halves.map((half) => [half.id, (wholeOf(half) as ShardRoute).id]));
     }

@@ -17,13 +17,21 @@ import { connectForChanges, remoteOf } from '../client/connection/index.js';
 import { connectClient } from '../client/direct/index.js';
 import type { ClusterConfig } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
-import { type Bus, CredentialWatch, LeafLink, LeafPortWatch } from '../protocol/transport/index.js';
+import { type Bus, CredentialWatch, LeafLink, LeafPortWatch, movableLanesOf } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
 import type { WaitingEngine } from '../storage/engine/index.js';
 import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
 import type { openWal } from '../storage/wal/index.js';
 import { streamNamesSubject } from './api/index.js';
-import { beginningOf, ClusterNode, foundingMap, isSupersededError, NameClaim, type Origin } from './cluster/index.js';
+import {
+  beginningOf,
+  ClusterNode,
+  foundingMap,
+  isSupersededError,
+  LaneMeeting,
+  NameClaim,
+  type Origin,
+} from './cluster/index.js';
 import {
   type ClaimedDirectory,
   CpuContention,
@@ -127,6 +135,10 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   clusterBus = node.bus;
   let services: Services | undefined;
   stops.push(() => services?.client.close());
+  const lanes = movableLanesOf(bus);
+  const map = () => node.host.maps.current;
+  const meeting = lanes && new LaneMeeting({ bus: node.bus, lanes, clock, logger, nodeId, map });
+  stops.push(() => meeting?.stop());
   stops.push(() => node.stop());
   const { host } = node;
   if (setting.guard !== undefined) setting.guard.onCachePart = () => host.resizeCaches();

@@ -62,6 +62,8 @@ export const adminSubject = (cluster: string, node: NodeId): string => `_kv.${cl
 export const gossipSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.gossip.${node}`;
 /** Failure detection: broadcasts to all nodes when a node starts or leaves. */
 export const gossipAllSubject = (cluster: string): string => `_kv.${cluster}.gossip`;
+/** One node announces here the nats-server at which the Raft lanes meet. */
+export const meetingSubject = (cluster: string): string => `_kv.${cluster}.meet`;
 /** The queue group for requests that any node may serve. */
 export const queueGroup = 'kv';
 /** The allocation manager's subject. Only the leader of the system shard subscribes. */

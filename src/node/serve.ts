@@ -15,7 +15,7 @@ import {
 } from '../base/index.js';
 import { connectForChanges, remoteOf } from '../client/connection/index.js';
 import { connectClient } from '../client/direct/index.js';
-import type { ClusterConfig } from '../protocol/config/index.js';
+import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
 import { type Bus, CredentialWatch, LeafLink, LeafPortWatch, movableLanesOf } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
@@ -355,9 +355,12 @@ const limitsOf = ({ config, memory }: Setting, shards: number) => ({
 function connectLeaf({ config, nodeId, bus, logger, onConnection }: Connected): LeafLink | undefined {
   const { cluster, nats, jetstreamLeafServers: servers } = config;
   if (servers === undefined) return undefined;
+  const [works, fails] = servesJetStream(config)
+    ? ['JetStream consumers are served', 'JetStream consumers cannot be served']
+    : ['the leaf link works', 'the leaf link does not work, so this node cannot be a standby'];
   const leaf = new LeafLink({ ...nats, servers, name: `ringraft ${cluster} ${nodeId}` }, bus, (problem) => {
-    if (problem === undefined) logger.info({}, 'JetStream consumers are served');
-    else logger.warn({ problem }, 'JetStream consumers cannot be served');
+    if (problem === undefined) logger.info({}, works);
+    else logger.warn({ problem }, fails);
   });
   onConnection?.(leaf);
   return leaf;

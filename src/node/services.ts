@@ -17,7 +17,7 @@ import type { Bus, LeafPort } from '../protocol/transport/index.js';
 import { type ServiceOptions, startService, usualLimits, warnOfStreams } from './api/index.js';
 import { startJetStream } from './jetstream-api/index.js';
 import type { Host } from './multiraft/index.js';
-import { fixedReception, type Reception } from './reception/index.js';
+import { NodeReception, type Reception } from './reception/index.js';
 import {
   greatestRevision,
   hasSeen,
@@ -77,14 +77,16 @@ export async function startServices(
   const context = { ...ports, host, client, config };
   const watches = startWatches(context);
   const leaf = ports.connectLeaf?.();
-  const reception = fixedReception(ports.bus);
+  const reception = receptionOf(context, leaf);
   const { service, jetStream } = startApis(context, watches, reception, leaf);
+  reception.start();
   const mirrors = startMirrors(context, watches);
   return {
     client,
     watches,
     mirrors,
     async stop() {
+      await reception.handOver();
       await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
       await leaf?.close();
     },
@@ -126,6 +128,19 @@ function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, hos
   return watches;
 }
 
+function receptionOf({ config, bus, clock, logger, host }: Context, leaf: LeafPort | undefined): NodeReception {
+  const { cluster, nodeId } = config;
+  const reception = new NodeReception({
+    ...{ bus, leaf, clock, logger, cluster, nodeId },
+    map: () => host.maps.current,
+    hears: (node) => host.hears(node),
+    leaderOf: (shard) => host.homes.leaderOf(shard),
+    hasStrays: () => host.hasStrays(),
+  });
+  host.statusSources.push(reception);
+  return reception;
+}
+
 /** Starts the NATS API and, if it is configured, the JetStream-compatible API. */
 function startApis(context: Context, watches: Watches, reception: Reception, leaf: LeafPort | undefined) {
   const { config, bus, clock, logger, host, client, tracer } = context;
@@ -149,7 +164,7 @@ function startApis(context: Context, watches: Watches, reception: Reception, lea
   const { maxBytes } = admission?.limits ?? usualLimits;
   host.statusSources.push({
     get status() {
-      return leaf?.problem === undefined ? {} : { leafProblem: leaf.problem };
+      return leaf?.problem === undefined || !servesJetStream(config) ? {} : { leafProblem: leaf.problem };
     },
   });
   const jetStream = servesJetStream(config)

@@ -142,5 +142,6 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'consumer-resumes-late': store('jetstream,ordered,history', ['consumer']),
   'consumer-omits-removals': store('jetstream', ['consumer']),
   'batch-results-in-call-order': store('batching', ['read', 'write']),
+  'nobody-subscribes': store('batching', ['reception'], 'kill,leader-crash'),
   'silent-batch-sent-again': store('batching', ['write'], 'delay,slow-disk'),
 };

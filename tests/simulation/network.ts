@@ -80,7 +80,7 @@ export class Network {
   /** A cache of listeners by subject, valid until a subscription that may match changes. */
   private readonly found = new Map<string, readonly Listener[]>();
   /** The cut links, as `from>to`, with the time at which the servers notice. */
-  private readonly cuts = new Map<string, { readonly noticedAtMs: number }>();
+  private readonly cuts = new Map<string, { readonly atMs: number; readonly noticedAtMs: number }>();
   private readonly lastArrivalMs = new Map<string, number>();
   /** When the delayed subscriptions of each server last changed. */
   private readonly changedMs = new Map<string, number>();
@@ -119,7 +119,8 @@ export class Network {
   /** Drops all messages in this direction until `mend`. */
   cut(from: string, to: string, noticedAfterMs: number): void {
     const key = `${from}>${to}`;
-    if (!this.cuts.has(key)) this.cuts.set(key, { noticedAtMs: this.world.nowMs + noticedAfterMs });
+    if (!this.cuts.has(key))
+      this.cuts.set(key, { atMs: this.world.nowMs, noticedAtMs: this.world.nowMs + noticedAfterMs });
   }
 
   mend(from: string, to: string): void {
@@ -194,6 +195,11 @@ export class Network {
     return listeners;
   }
 
+  /** The subscriptions to a subject that their own servers have now. */
+  subscribersOf(subject: string): readonly Listener[] {
+    return this.listenersTo(subject).filter((one) => one.owner.connected && !this.departed.has(one));
+  }
+
   /** Removes a dead process and its subscriptions. */
   disconnect(endpoint: Endpoint): void {
     for (const listener of this.listeners.keys()) if (listener.owner === endpoint) this.remove(listener);
@@ -215,7 +221,9 @@ export class Network {
     const span = this.listeners.get(listener);
     if (span === undefined || !this.isReachable(at, server)) return false;
     if (server !== owner.name && !this.isReachable(server, owner.name)) return false;
-    const knownMs = this.world.nowMs - (at === server ? 0 : this.interestDelayMs(server, at));
+    // No news of subscriptions crosses a cut.
+    const cutMs = this.isCut(server, at) ? this.cuts.get(`${server}>${at}`)?.atMs : undefined;
+    const knownMs = (cutMs ?? this.world.nowMs) - (at === server ? 0 : this.interestDelayMs(server, at));
     return span.fromMs <= knownMs && knownMs < span.untilMs;
   }
 

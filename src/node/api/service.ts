@@ -169,9 +169,11 @@ class KvService implements Service {
         served.counter.subject,
         ...(served.endpoint.limitsKeys ? [`${prefix}.${served.endpoint.name}`] : []),
       ];
+      const ofBucket = (bucket: string) => [served.subjectRoot + bucket, `${served.subjectRoot}${bucket}.>`];
       const reach = served.endpoint.readsRange || served.endpoint.waits ? 'every-node' : 'receiver';
       for (const subject of subjects) {
-        this.subscriptions.push(reception.subscribe(reach, subject, queueGroup, handle));
+        const subjectsOf = subject === served.counter.subject ? ofBucket : undefined;
+        this.subscriptions.push(reception.subscribe(reach, subject, queueGroup, handle, subjectsOf));
         if (!served.endpoint.isForOne) continue;
         this.subscriptions.push(bus.subscribe('client', subject, (message) => this.receiveNamed(served, message)));
       }

@@ -234,6 +234,14 @@ export class Host {
     return this.statusOf();
   }
 
+  /** Whether Raft messages of the node have arrived within the election timeout. True for this node. */
+  hears(node: NodeId): boolean {
+    const { nodeId, raft } = this.options;
+    return (
+      node === nodeId || this.parts.clock.nowMs() - this.components.peers.lastHeardMs(node) < raft.electionTimeoutMs
+    );
+  }
+
   /** Hot keys and slow operations. */
   get traffic(): NodeTraffic {
     return this.components.times.traffic;

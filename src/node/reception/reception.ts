@@ -18,12 +18,13 @@ export type Reception = {
   ): BusSubscription;
   /** The weight that a sole subscriber needs. It is above 1 while NATS keeps the subscriptions of a silent node. */
   readonly outvotingWeight: number;
-  onWeightChange(listener: () => void): void;
+  /** Whether this node hears no majority. */
+  readonly isCutOff: boolean;
 };
 
 /** The reception of a service that runs without a cluster node: it always subscribes, once. */
 export const fixedReception = (bus: Bus): Reception => ({
   subscribe: (_reach, subject, queue, handler) => bus.subscribe('client', subject, handler, { queue }),
   outvotingWeight: 1,
-  onWeightChange: () => {},
+  isCutOff: false,
 });

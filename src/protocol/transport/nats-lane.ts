@@ -91,6 +91,7 @@ export class NatsLane implements MovableLane {
   private usesTls = false;
   private isDialling = false;
   private isListeningAgain = false;
+  private isReportingLimit = false;
 
   constructor(
     readonly name: Lane,
@@ -228,7 +229,7 @@ export class NatsLane implements MovableLane {
       onInfo: () => this.onInfo(connection, server),
       onViolation: (violation) => this.onViolation(violation),
       onInterest: (subject) => this.events.interestChanged?.(subject),
-      onError: (text) => this.report('UNREACHABLE', `NATS reports: ${text}`),
+      onError: (text) => void this.onServerError(connection, text),
     };
     void connection.closed.then((error) => this.onEnd(connection, error));
     if (former === undefined) this.events.connectionChanged(this.name, true);
@@ -273,6 +274,20 @@ export class NatsLane implements MovableLane {
       silent = connection.reads === reads ? silent + 1 : 0;
       if (silent === maxSilentPings) connection.destroy();
     }
+  }
+
+  /** The server reports every subscription above its limit. Those that were sent together become one error. */
+  private async onServerError(connection: NatsConnection, text: string): Promise<void> {
+    const message = `NATS reports: ${text}`;
+    if (!/^maximum subscriptions exceeded/i.test(text)) return this.report('UNREACHABLE', message);
+    if (this.isReportingLimit) return;
+    this.isReportingLimit = true;
+    await connection.flush();
+    this.isReportingLimit = false;
+    this.events.failed(
+      this.name,
+      new RingraftError('UNREACHABLE', message, { fields: { limit: 'max_subscriptions' } }),
+    );
   }
 
   private onViolation({ operation, subject }: Violation): void {

@@ -11,6 +11,7 @@ import type { LastBackup } from './last-backup.js';
 import type { MemoryParts } from './memory-parts.js';
 import type { FollowedMirror, InspectedSource } from './mirror-sources.js';
 import type { BucketUse } from './quotas.js';
+import type { ReceptionStatus } from './reception.js';
 import type { RecoveryAnswer, RecoveryRequest } from './recovery.js';
 import type { ScanSnapshotAnswer, ScanSnapshotRequest } from './scan-snapshots.js';
 import type { StrayNode } from './strays.js';
@@ -170,6 +171,8 @@ export type NodeStatus = {
   readonly strays?: readonly StrayNode[];
   /** Why the node's leaf connection cannot serve JetStream consumers. Absent if it can, and from older nodes. */
   readonly leafProblem?: string;
+  /** Absent below feature level 16, and until the node serves. */
+  readonly reception?: ReceptionStatus;
   /**
    * null: no backup is recorded. Absent: the node has no replica of the system shard, or the feature level is below 15.
    */

@@ -41,6 +41,7 @@ export * from './operations.js';
 export * from './ordered.js';
 export * from './public-api.js';
 export * from './quotas.js';
+export { maxBucketsOfEveryNode, type ReceptionStatus, type StandbyObstacle } from './reception.js';
 export * from './recovery.js';
 export * from './request-checks.js';
 export * from './request-weights.js';

@@ -38,6 +38,9 @@ export const handOverSubject = (cluster: string, node: NodeId): string => `_kv.$
 /** The JetStream writes that the former receiver gets during a hand-over. */
 export const forwardedWriteSubject = (cluster: string, node: NodeId, number: string): string =>
   `_kv.${cluster}.writes.${node}.${number}`;
+/** Probes of a node's queue subscriptions: on whichever client connection it has, or on a certain one. */
+export const receptionSubject = (cluster: string, node: NodeId, connection = 'any'): string =>
+  `_kv.${cluster}.reception.${node}.${connection}`;
 /** Requests for a JetStream consumer that another node received. The node that has the consumer subscribes. */
 export const consumerSubject = (cluster: string, bucket: string, name: string): string =>
   `_kv.${cluster}.consumer.${bucket}.${name}`;

@@ -33,6 +33,7 @@ export { judgeLeafPorts } from './leaf-ports.js';
 export { heardOf } from './links.js';
 export { judgeClock, judgeNodes, judgeRollback, rebuildingOf } from './nodes.js';
 export { judgePlacement } from './placement.js';
+export { type ReceiversView, receiversOf } from './receivers.js';
 export { judgeMajorities, judgeRecovery } from './recovery.js';
 export { replacementOf } from './replacement.js';
 export {

@@ -4,6 +4,7 @@ import { RequestState } from '../../../src/client/api/pending-request.js';
 import { OrderedSource } from '../../../src/node/jetstream-api/consumers/ordered-source.js';
 import { EntrySource } from '../../../src/node/jetstream-api/consumers/source.js';
 import { JetStreamService } from '../../../src/node/jetstream-api/service.js';
+import { QueueSubscriptions } from '../../../src/node/reception/queue-subscriptions.js';
 
 /** A JetStream write is executed without its expected revision. */
 function expectedSequenceIgnored(): void {
@@ -49,7 +50,17 @@ function silentBatchSentAgain(): void {
   };
 }
 
+/** A standby ends the subscriptions of its leaf link together with those of its client lane. */
+function nobodySubscribes(): void {
+  const place = QueueSubscriptions.prototype['place'];
+  QueueSubscriptions.prototype['place'] = function (this: QueueSubscriptions, entry) {
+    place.call(this, entry);
+    if (this['plan'].role === 'standby') entry.standby?.unsubscribe();
+  };
+}
+
 export const apiMutants = {
+  'nobody-subscribes': nobodySubscribes,
   'expected-sequence-ignored': expectedSequenceIgnored,
   'consumer-resumes-late': consumerResumesLate,
   'consumer-omits-removals': consumerOmitsRemovals,

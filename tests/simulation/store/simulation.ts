@@ -23,6 +23,7 @@ import { lookEveryMs } from './lease-load.js';
 import { Mirroring } from './mirroring.js';
 import { Operator } from './operator.js';
 import { drawPlan } from './plan.js';
+import { judgeReception } from './reception.js';
 import { Run } from './run.js';
 import { machines, Site } from './site.js';
 import { judgeTables } from './tables.js';
@@ -136,6 +137,7 @@ class StoreSimulation {
       world.at(lookEveryMs, look);
     };
     look();
+    for (const site of sites) judgeReception(site);
     let turn = 0;
     const reload = (): void => {
       const nodes = sites.flatMap(({ cluster }) => cluster.nodes);

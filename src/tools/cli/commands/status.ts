@@ -35,8 +35,10 @@ import {
   judgeSpeed,
   judgeStrays,
   lastBackupOf,
+  type ReceiversView,
   type RecoveryFinding,
   type ReplicaBacklog,
+  receiversOf,
   type Severity,
   type SurveyedNode,
   straysOf,
@@ -178,6 +180,7 @@ type Found = {
   /** The number of shards without a leader. */
   readonly leaderless: number;
   readonly leaders: LeadersView;
+  readonly receivers: ReceiversView;
   /** Lost majorities, and the remaining steps of a forced recovery. Absent if there are none. */
   readonly recovery?: readonly (RecoveryFinding & { readonly message: string })[];
   /** Null if no backup is recorded. Absent if no responding node knows. */
@@ -244,6 +247,7 @@ async function look(context: Context): Promise<Seen> {
     findings,
     leaderless,
     leaders: leadersViewOf(map),
+    receivers: receiversOf(health.nodes),
     ...(recovery.length > 0 && {
       recovery: recovery.map((finding) => ({ ...finding, message: findingText(finding) })),
     }),
@@ -374,6 +378,7 @@ function drawn({ found, conditions }: Seen, { withShards, withMemory }: Wanted, 
     drawNodes(nodes, conditions, colors),
     withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
     `leaders: ${found.leaders.message}\n`,
+    `receivers: ${found.receivers.message}\n`,
     engineLine(nodes),
     found.clusterId === null ? '' : `cluster id: ${found.clusterId}\n`,
     withShards ? drawShards(shards, colors) : '',

@@ -73,6 +73,8 @@ export type ClusterSummary = {
   readonly manager: string | null;
   /** Whether leaders are packed or spread, and why, as in `kvctl status`. */
   readonly leaders: string;
+  /** Which nodes receive plain requests, as in `kvctl status`. */
+  readonly receivers: string;
   readonly health: 'healthy' | 'degraded' | 'down';
   /** The verdict in words, as in `kvctl status`. */
   readonly sentence: string;

@@ -82,6 +82,7 @@ export function ClusterView(looks: Polls) {
       <NodesTable
         nodes={cluster.nodes}
         leaders={cluster.leaders}
+        receivers={cluster.receivers}
         manager={isStale ? null : cluster.manager}
         isStale={isStale}
       />

@@ -140,9 +140,15 @@ function NodeRow({ node, place, isManager, isStale }: RowProps) {
 }
 
 /** `isStale`: the nodes are from the last poll that succeeded, so their state is unknown. */
-type TableProps = { nodes: readonly NodeSummary[]; manager: string | null; leaders: string; isStale: boolean };
+type TableProps = {
+  nodes: readonly NodeSummary[];
+  manager: string | null;
+  leaders: string;
+  receivers: string;
+  isStale: boolean;
+};
 
-export function NodesTable({ nodes, manager, leaders, isStale }: TableProps) {
+export function NodesTable({ nodes, manager, leaders, receivers, isStale }: TableProps) {
   return (
     <section class={isStale ? 'card stale' : 'card'}>
       <h2>Nodes</h2>
@@ -166,6 +172,7 @@ export function NodesTable({ nodes, manager, leaders, isStale }: TableProps) {
         </tbody>
       </table>
       <p>Leaders are {leaders}.</p>
+      <p>Receivers: {receivers}.</p>
     </section>
   );
 }

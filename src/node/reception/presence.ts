@@ -1,0 +1,61 @@
+/** What nodes tell each other about their queue subscriptions (docs/protocol.md, "Between nodes"). */
+import { isNodeId, type NodeId } from '../../base/index.js';
+
+/**
+ * - `leading`: the node subscribes, is healthy, and leads the packed shards.
+ * - `member`: it subscribes and is healthy.
+ * - `leaving`: it subscribes, but no node may rely on that.
+ * - `standby`: it leaves the receiver's subjects to the leading node, and subscribes to them on its leaf link.
+ * - `withdrawn`: it is cut off from a majority, and subscribes only for the buckets that need no leader.
+ */
+const roles = ['leading', 'member', 'leaving', 'standby', 'withdrawn'] as const;
+export type Role = (typeof roles)[number];
+
+/** The state of one client connection of a node. NATS may keep its subscriptions long after the node has lost it. */
+export type Presence = {
+  readonly node: NodeId;
+  /** A subject token that is new for each connection. */
+  readonly connection: string;
+  /** Grows with every change. */
+  readonly version: number;
+  readonly server?: string | undefined;
+  readonly role: Role;
+  readonly weight: number;
+  /** A checksum of the subjects that the node serves, which depend on its own configuration. */
+  readonly subjects: number;
+  /** The connection to which the node leaves requests, or is about to. */
+  readonly reliesOn?: string | undefined;
+};
+
+export type PresenceMessage = {
+  readonly from: Presence;
+  /** In a response: the version of the probe's sender. */
+  readonly seen?: number;
+  /** In a response: the silent connections, which a node that started later has never heard. */
+  readonly silent?: readonly Presence[];
+};
+
+export const isReliable = ({ role }: Presence): boolean => role === 'leading' || role === 'member';
+
+const isPresence = (value: Presence | null | undefined): boolean =>
+  typeof value?.node === 'string' &&
+  isNodeId(value.node) &&
+  typeof value.connection === 'string' &&
+  /^[\w-]{1,64}$/.test(value.connection) &&
+  roles.includes(value.role) &&
+  Number.isSafeInteger(value.version) &&
+  Number.isSafeInteger(value.weight) &&
+  value.weight > 0;
+
+export const encodePresence = (message: PresenceMessage): Buffer => Buffer.from(JSON.stringify(message));
+
+/** Returns undefined for anything else, such as the acknowledgement of a stream that captures the subject. */
+export function decodePresence(payload: Buffer): PresenceMessage | undefined {
+  try {
+    const message = JSON.parse(payload.toString()) as PresenceMessage;
+    const { from, seen = 0, silent = [] } = message;
+    return isPresence(from) && Number.isSafeInteger(seen) && silent.every(isPresence) ? message : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -100,7 +100,7 @@ async function start(seed: number, hasLeaf: boolean) {
 }
 
 async function* clusters() {
-  for (let seed = 1; seed <= 4; seed++) {
+  for (const seed of [1, 2, 3, 14]) {
     const hasLeaf = seed % 2 === 0;
     yield { ...(await start(seed, hasLeaf)), hasLeaf, seed: `seed ${seed}` };
   }

@@ -79,8 +79,10 @@ export class ReceiverElection {
   private shared: BusSubscription | undefined;
   /** The last report of another receiver. */
   private receiver: Report | undefined;
-  /** The nodes that could take over, with the tick of their last report. */
-  private readonly candidates = new Map<NodeId, number>();
+  /** The nodes that could take over, with the tick and the reply subject of their last poll. */
+  private readonly candidates = new Map<NodeId, { readonly tick: number; readonly inbox: string }>();
+  /** The successor in a hand-over that has begun. */
+  private invited: NodeId | undefined;
   /** The receivers that have responded since the last tick. */
   private readonly responders = new Map<NodeId, Report>();
   /** The changes of role in progress. */
@@ -182,7 +184,7 @@ export class ReceiverElection {
   private get successors(): readonly NodeId[] {
     const map = this.parts.map();
     const preferred = new Set([leadingNodeOf(map) ?? [], successorOf(map) ?? [], map.nodes.map(({ id }) => id)].flat());
-    return [...preferred].filter((id) => this.ticks - (this.candidates.get(id) ?? -silentTicks) < silentTicks);
+    return [...preferred].filter((id) => this.ticks - (this.candidates.get(id)?.tick ?? -silentTicks) < silentTicks);
   }
 
   /** How many ticks this node lets others go first. */
@@ -199,7 +201,8 @@ export class ReceiverElection {
     if (intake === undefined || this.polls === undefined) return own;
     const { epoch, replaces, isEstablished } = intake;
     const server = parts.bus.serverOf?.('client');
-    return { ...own, epoch, replaces, isEstablished, server, successor: this.successors[0] };
+    const successor = this.invited ?? (this.isReceiver ? this.successors[0] : undefined);
+    return { ...own, epoch, replaces, isEstablished, server, successor };
   }
 
   private send(payload: Buffer): void {
@@ -215,7 +218,8 @@ export class ReceiverElection {
     if (replyTo === undefined || replyTo === this.inbox) return;
     const other = decode(payload);
     if (other?.op !== 'report') return;
-    if (other.subjects >= Math.max(1, subjects.size)) this.candidates.set(other.node, this.ticks);
+    if (other.subjects >= Math.max(1, subjects.size))
+      this.candidates.set(other.node, { tick: this.ticks, inbox: replyTo });
     else this.candidates.delete(other.node);
     bus.publish('client', replyTo, encode(this.report));
     this.onReport(other);
@@ -324,7 +328,11 @@ export class ReceiverElection {
   }
 
   private async giveTo(successor: NodeId, intake: Intake): Promise<void> {
+    this.invited = successor;
+    // A standby on a third node would get some of the writes in flight when this node leaves the queue group.
+    for (const { inbox } of this.candidates.values()) this.parts.bus.publish('client', inbox, encode(this.report));
     await this.handOver.giveTo(successor, intake);
+    this.invited = undefined;
     if (intake.phase === 'executing') this.candidates.delete(successor);
     else this.resign(intake);
   }

@@ -7,9 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
-import { connectNats, LeafLink, LeafPortWatch } from '../../src/protocol/transport/index.js';
+import { type Bus, type BusMessage, connectNats, LeafLink, LeafPortWatch } from '../../src/protocol/transport/index.js';
 import { probeAgainMs } from '../../src/protocol/transport/leaf-port-watch.js';
 import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
+import { inboxPrefixOf, nodePermissions } from '../../src/tools/security/permissions.js';
 import { leafListen, startNatsServer } from '../support/nats-server.js';
 import { hasNatsVersion, natsVersion } from '../support/nats-version.js';
 import { silentLogger } from '../support/silent-logger.js';
@@ -62,6 +63,8 @@ async function start(t: Ending, { leafnodes = '', logins = users, login = node, 
   return { server, configWith, bus, servers, shown: `nats://${address}`, nats: { ...options, tls: setup.tls } };
 }
 
+const serverOf = (bus: Bus): string => bus.serverOf?.('client') as string;
+
 /** A setup without a pattern must work. */
 const links: readonly (readonly [string, Setup, RegExp?])[] = [
   ['the block of the manual', { leafnodes: ofManual }],
@@ -103,7 +106,84 @@ for (const [name, setup, problem] of links.filter(([, { since = '2.9.0' }]) => h
       if (problem ? problem.test(link.problem ?? '') : link.problem === undefined) return true;
       throw new Error(link.problem ?? 'the link works');
     });
+    if (problem === undefined) await until('it can be a standby', () => link.standsBehind(serverOf(bus)));
+    else t.false(link.standsBehind(serverOf(bus)));
     t.pass();
+  });
+}
+
+async function startStandby(t: Ending, setup: Setup, subjects: readonly string[]) {
+  const started = await start(t, setup);
+  const link = new LeafLink({ ...started.nats, servers: started.servers }, started.bus, () => {});
+  t.teardown(() => link.close());
+  const got: BusMessage[] = [];
+  const subscriptions = subjects.map((subject) => link.subscribe(subject, 'q', (message) => got.push(message)));
+  const deliver = async (subject: string, replyTo = '', from = started.bus): Promise<BusMessage> => {
+    got.length = 0;
+    const arrived = () => got.find((message) => message.subject === subject);
+    await until(`${subject} reaches the standby`, () => {
+      from.publish('client', subject, Buffer.from('x'), { replyTo });
+      return arrived() !== undefined;
+    });
+    return arrived() as BusMessage;
+  };
+  return { ...started, link, subscriptions, deliver };
+}
+
+const limitedTo = (permissions: object): string =>
+  `accounts { STORE { users: [${JSON.stringify({ ...node, permissions })}] } }`;
+
+test('a standby survives a restart, hides internal reply subjects, and reports denied subjects', async (t) => {
+  const logins = limitedTo({ subscribe: ['_INBOX.>', 'kv.>', '$KV.>', '$JS.>'] });
+  const subjects = ['secret', 'secrets.>', '$KV.>', 'kv.>'];
+  const { server, configWith, link, subscriptions, deliver } = await startStandby(t, { logins }, subjects);
+  const refusals = () => subscriptions.map(({ refusal }) => refusal?.message.replace(/.*(subscription to|: set) /, ''));
+  t.is((await deliver('kv.a', '_kv.cluster.raft.n1')).replyTo, undefined);
+  const setting = 'default_js_domain: { "STORE": "" }';
+  t.deepEqual(refusals(), ['secret', 'secrets.>', setting, undefined]);
+  const lost = new Promise<void>((resolve) => link.onStandbyLost(resolve));
+  await server.stop();
+  await lost;
+  server.reload(`${configWith('')}\n${setting}`);
+  await server.start();
+  t.is((await deliver('$KV.b.k', '_INBOX.a')).replyTo, '_INBOX.a');
+  t.deepEqual(refusals(), ['secret', 'secrets.>', undefined, undefined]);
+});
+
+test('a standby with a generated login and TLS answers another account, and gets the default subjects', async (t) => {
+  const permissions = nodePermissions({ cluster: 'c', subjectPrefix: 'kv', jetstreamDefault: true });
+  const app = { user: 'app', password: 'other' };
+  const user = { ...node, permissions: { ...permissions, publish: [...permissions.publish, '_R_.>'] } };
+  const STORE = { users: [user], exports: [{ service: 'kv.>' }] };
+  const APP = { users: [app], imports: [{ service: { account: 'STORE', subject: 'kv.>' } }] };
+  const logins = `accounts: ${JSON.stringify({ STORE, APP })}\ndefault_js_domain: { STORE: "" }`;
+  const login = { ...node, inboxPrefix: inboxPrefixOf('node') };
+  const setup = { logins, login, leafnodes: tlsWith('verify: true'), tls: mutual };
+  const { server, bus, link, deliver } = await startStandby(t, setup, ['kv.>']);
+  const client = await connectNats({ name: 'app', servers: [server.url], ...app }, ['client']);
+  t.teardown(() => client.close());
+  const response = new Promise<BusMessage>((resolve) => {
+    client.subscribe('client', 'reply', (message) => message.noResponders || resolve(message));
+  });
+  bus.publish('client', (await deliver('kv.a', 'reply', client)).replyTo as string, Buffer.from('done'));
+  t.is((await response).payload.toString(), 'done');
+  const late = link.subscribe('$KV.>', 'q', () => {});
+  t.truthy(late.refusal);
+  await until('the default subjects have passed their test', () => late.refusal === undefined);
+});
+
+const gateway = 'gateway { name: east, host: "127.0.0.1", port: -1 }\nsystem_account: SYS';
+const withoutStandby: readonly (readonly [string, string, RegExp])[] = [
+  ['gateways', `${accounts.replace('{', '{ SYS {},')}\n${gateway}`, /has gateways/],
+  ['allow_responses', limitedTo({ publish: ['_INBOX.*'], allow_responses: true }), /cannot respond/],
+  ['max_subscriptions', `${users}\nmax_subscriptions: 4`, /maximum subscriptions/],
+];
+
+for (const [name, logins, problem] of withoutStandby) {
+  test(`with ${name} the link serves consumers, but is no standby`, async (t) => {
+    const { link, bus } = await startStandby(t, { logins }, ['a', 'b', 'c', 'd', 'e']);
+    await until('the link has its result', () => problem.test(link.standbyProblem ?? '') && !link.problem);
+    t.false(link.standsBehind(serverOf(bus)));
   });
 }
 

@@ -11,8 +11,10 @@ const announceEveryMs = 20;
 const forgetAfterMs = 6000;
 /** The time to connect to another server and to pass the self-test there. */
 const moveMs = 30;
+/** How long the subscriptions stay at the former server. */
+const lingerMs = 100;
 
-type Standby = { readonly join: () => BusSubscription; current: BusSubscription };
+type Standby = { readonly join: () => BusSubscription; readonly joined: BusSubscription[] };
 
 export class SimLeaf implements LeafPort {
   onChange: LeafPort['onChange'] = () => {};
@@ -79,16 +81,16 @@ export class SimLeaf implements LeafPort {
   subscribe(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription {
     const member = { owner: this.endpoint, pattern: subject.split('.'), handler, queue, weight: 1, isStandby: true };
     const join = () => this.network.subscribe({ ...member, lane: 'client', server: this.server });
-    const standby = { join, current: join() };
+    const standby = { join, joined: [join()] };
     this.standbys.add(standby);
     return {
       unsubscribe: () => {
         this.standbys.delete(standby);
-        standby.current.unsubscribe();
+        for (const one of standby.joined) one.unsubscribe();
       },
-      drain: () => {
+      drain: async () => {
         this.standbys.delete(standby);
-        return standby.current.drain();
+        await Promise.all(standby.joined.map((one) => one.drain()));
       },
     };
   }
@@ -99,8 +101,9 @@ export class SimLeaf implements LeafPort {
     this.endpoint.life.clock.after(moveMs, () => {
       this.server = server;
       for (const standby of this.standbys) {
-        void standby.current.drain();
-        standby.current = standby.join();
+        const former = standby.joined.at(-1);
+        standby.joined.push(standby.join());
+        this.endpoint.life.clock.after(lingerMs - moveMs, () => void former?.drain());
       }
     });
   }
@@ -111,11 +114,17 @@ export class SimLeaf implements LeafPort {
     return network.knowsRemoteStandbys || server === this.server;
   }
 
+  onStandbyLost(listener: () => void): void {
+    this.endpoint.onConnectionChange((lane, isConnected) => {
+      if (lane === 'client' && !isConnected) listener();
+    });
+  }
+
   async flush(): Promise<void> {}
 
   async close(): Promise<void> {
     this.isClosed = true;
-    for (const { current } of this.standbys) current.unsubscribe();
+    for (const { joined } of this.standbys) for (const one of joined) one.unsubscribe();
     this.standbys.clear();
   }
 }

@@ -2,7 +2,7 @@
 
 import { isRingraftError, type RingraftError } from '../../base/index.js';
 import { flowControlRoot, flowControlVerb } from '../../protocol/config/index.js';
-import type { BusMessage } from '../../protocol/transport/index.js';
+import { type BusMessage, overlaps } from '../../protocol/transport/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer, statusAnswer } from './answers.js';
 import type { Consumers } from './consumers/consumers.js';
@@ -40,16 +40,6 @@ const directGetRoot = `${directGet}.`;
 const pullRoot = 'CONSUMER.MSG.NEXT.';
 const messageGet = 'STREAM.MSG.GET';
 
-/** Whether some subject matches both patterns. */
-function overlap(left: string, right: string): boolean {
-  const [one, other] = [left.split('.'), right.split('.')];
-  for (let at = 0; one[at] !== undefined && other[at] !== undefined; at++) {
-    if (one[at] === '>' || other[at] === '>') return true;
-    if (one[at] !== other[at] && one[at] !== '*' && other[at] !== '*') return false;
-  }
-  return one.length === other.length;
-}
-
 type Page<Item> = {
   readonly total: number;
   readonly offset: number;
@@ -59,7 +49,7 @@ type Page<Item> = {
 
 function pageOf(map: ClusterMap, { subject, offset: asked }: Body, limit: number): Page<MapBucket> {
   const isWanted = ({ name }: MapBucket): boolean =>
-    typeof subject !== 'string' || subject === '' || overlap(subject, subjectOf(name, '>'));
+    typeof subject !== 'string' || subject === '' || overlaps(subject, subjectOf(name, '>'));
   const all = streamsIn(map).filter(isWanted);
   const offset = typeof asked === 'number' && asked > 0 ? Math.floor(asked) : 0;
   return { total: all.length, offset, limit, streams: all.slice(offset, offset + limit) };

@@ -96,7 +96,7 @@ export type Bus = {
    */
   publishPieces?(lane: Lane, subject: string, pieces: readonly Buffer[], replyTo: string): void;
   isConnected(lane: Lane): boolean;
-  /** The id of the lane's nats-server, which is new at each start of it. Undefined while the lane is disconnected. */
+  /** An opaque name of the lane's nats-server, new at each start of it. Undefined while the lane is disconnected. */
   serverOf?(lane: Lane): string | undefined;
   /** Called on every connect and disconnect of a lane. */
   onConnectionChange(listener: (lane: Lane, connected: boolean) => void): void;

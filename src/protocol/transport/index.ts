@@ -18,3 +18,4 @@ export type * from './movable-lane.js';
 export { connectNats, movableLanesOf } from './nats-bus.js';
 export { formatHeaders } from './nats-headers.js';
 export { type NatsOptions, natsLogin, natsOptionNames } from './nats-options.js';
+export { overlaps } from './subject-patterns.js';

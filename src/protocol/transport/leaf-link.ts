@@ -15,6 +15,7 @@ import { portAdvice } from './leaf-advice.js';
 import type { NatsConnection } from './nats-connection.js';
 import { NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
+import { StandbyLink } from './standby-link.js';
 
 /** The interface of a leaf connection to the JetStream consumers and to standbys. */
 export type LeafPort = {
@@ -38,7 +39,11 @@ export type LeafPort = {
   follow(server: string): void;
   /** Whether standby subscriptions work now, and get no client's message while the group has a member at `server`. */
   standsBehind(server: string): boolean;
-  /** Resolves when the server has read everything sent so far, or the connection has ended. */
+  /** The listener is called when the connection of the standby subscriptions fails. */
+  onStandbyLost(listener: () => void): void;
+  /** Why the link does not stand behind the followed server. */
+  readonly standbyProblem?: string | undefined;
+  /** Resolves when the server has read everything published so far, or the connection has ended. */
   flush(): Promise<unknown>;
   close(): Promise<void>;
 };
@@ -53,6 +58,7 @@ export class LeafLink implements LeafPort {
   problem: string | undefined;
   onChange: LeafPort['onChange'] = () => {};
   private readonly lane: NatsLane;
+  private readonly standby: StandbyLink;
   private readonly closing = new AbortController();
 
   /** Connects in the background. `bus` receives the test message. `onProblem` is called when `problem` changes. */
@@ -62,6 +68,7 @@ export class LeafLink implements LeafPort {
     private readonly onProblem: (problem: string | undefined) => void,
   ) {
     this.problem = this.notConnected;
+    this.standby = new StandbyLink(options, bus);
     this.lane = new NatsLane('client', options, {
       connectionChanged: (_, isConnected) => {
         if (isConnected) void this.test(this.lane.connection as NatsConnection);
@@ -122,22 +129,34 @@ export class LeafLink implements LeafPort {
     return (this.lane.connection as NatsConnection).publish(subject, payload, payload.length, options);
   }
 
-  subscribe(): BusSubscription {
-    return { unsubscribe: () => {}, drain: async () => {} };
+  subscribe(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription {
+    return this.standby.subscribe({ subject, queue, handler });
   }
 
-  follow(): void {}
+  follow(server: string): void {
+    this.standby.follow(server);
+  }
 
-  standsBehind(): boolean {
-    return false;
+  standsBehind(server: string): boolean {
+    return this.standby.standsBehind(server);
+  }
+
+  onStandbyLost(listener: () => void): void {
+    this.standby.lossListeners.push(listener);
+  }
+
+  get standbyProblem(): string | undefined {
+    const { problem } = this.standby;
+    // A wrong port or login affects both connections, and this one's problem names the setting.
+    return problem && (this.problem ?? problem);
   }
 
   async flush(): Promise<unknown> {
     return this.lane.connection?.flush();
   }
 
-  close(): Promise<void> {
+  async close(): Promise<void> {
     this.closing.abort();
-    return this.lane.close();
+    await Promise.all([this.lane.close(), this.standby.close()]);
   }
 }

@@ -14,6 +14,7 @@ import type { MovableLanes } from './movable-lane.js';
 import { NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 import { wrongNatsOption } from './nats-options.js';
+import { serverKey } from './standby-rules.js';
 import { weighted, withoutInternalReply } from './subscriptions.js';
 
 /**
@@ -160,7 +161,8 @@ class NatsBus implements Bus {
   }
 
   serverOf(lane: Lane): string | undefined {
-    return this.lane(lane).server;
+    const info = this.lane(lane).connection?.info;
+    return info && serverKey(info);
   }
 
   onConnectionChange(listener: (lane: Lane, connected: boolean) => void): void {

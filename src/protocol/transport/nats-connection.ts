@@ -13,6 +13,8 @@ import { formatHeaders } from './nats-headers.js';
 import { NatsReader, type ServerEvents } from './nats-reader.js';
 import { leafVerbs, NatsWriter } from './nats-writer.js';
 
+export type SubjectPermission = { readonly allow?: readonly string[]; readonly deny?: readonly string[] };
+
 /** The fields of the server's `INFO` that Ringraft uses. */
 export type ServerInfo = {
   readonly max_payload: number;
@@ -31,6 +33,10 @@ export type ServerInfo = {
   readonly info_on_connect?: boolean;
   /** The account that a leaf connection has joined. */
   readonly remote_account?: string;
+  /** What a leaf connection's login may subscribe to. */
+  readonly import?: SubjectPermission;
+  /** What a leaf connection's login may publish to. */
+  readonly export?: SubjectPermission;
   readonly jetstream?: boolean;
   readonly domain?: string;
   /** The server is in lame duck mode: it is about to shut down. */
@@ -94,7 +100,7 @@ export class NatsConnection implements ServerEvents {
   private onConnected: () => void = () => {};
   private onGreeting: () => void = () => {};
   private socket: Socket;
-  private reader = new NatsReader(this);
+  private reader: NatsReader;
   private writer: NatsWriter;
   private readonly subscriptions = new Map<number, Subscription>();
   private lastSubscriptionId = 0;
@@ -103,8 +109,10 @@ export class NatsConnection implements ServerEvents {
 
   /** On a leaf connection: the subjects that have a subscriber outside a queue group. */
   readonly interest = new Set<string>();
+  /** On a leaf connection: receives every message. */
+  queueHandler: ServerEvents['onLeafMessage'];
 
-  /** With `isLeaf` it speaks the protocol of a leaf node, and only publishes. */
+  /** With `isLeaf` it speaks the protocol of a leaf node, and subscribes only through `LeafQueues`. */
   constructor(
     address: string,
     port: number,
@@ -113,7 +121,8 @@ export class NatsConnection implements ServerEvents {
     this.closed = new Promise((resolve) => {
       this.onClosed = resolve;
     });
-    const { reader } = this;
+    const reader = new NatsReader(this, isLeaf);
+    this.reader = reader;
     const callback = (count: number): boolean => {
       this.reads++;
       reader.take(count);
@@ -163,7 +172,7 @@ export class NatsConnection implements ServerEvents {
       if (this.isClosed) return;
       this.socket = connectTls({ ...options, socket: this.socket, rejectUnauthorized: true }, () => resolve(true));
       this.isEncrypted = true;
-      this.reader = new NatsReader(this);
+      this.reader = new NatsReader(this, this.isLeaf);
       this.writer = this.attach(this.socket);
       this.socket.on('data', (bytes: Buffer) => {
         this.reads++;
@@ -178,7 +187,8 @@ export class NatsConnection implements ServerEvents {
     return this.flush();
   }
 
-  private send(line: string): void {
+  /** Sends an operation without a payload. */
+  send(line: string): void {
     if (!this.isClosed) this.writer.send(`${line}\r\n`);
   }
 
@@ -238,6 +248,14 @@ export class NatsConnection implements ServerEvents {
   onMessage(subscriptionId: number, message: BusMessage): void {
     try {
       this.subscriptions.get(subscriptionId)?.handler(message);
+    } catch (bug) {
+      rethrowLater(bug);
+    }
+  }
+
+  onLeafMessage(queues: readonly string[], message: BusMessage): void {
+    try {
+      if (!this.isClosed) this.queueHandler?.(queues, message);
     } catch (bug) {
       rethrowLater(bug);
     }

@@ -13,6 +13,7 @@ import type { NatsOptions } from './nats-options.js';
 import { currentLoginOf } from './reloadable-login.js';
 import { type Secret, seedLine, textOfSecret } from './secret-values.js';
 import { type PooledServer, shuffled } from './server-pool.js';
+import { knowsRemoteStandbys } from './standby-rules.js';
 
 /**
  * Why a connection attempt failed. `what` has the placeholder `PLACES` for the address, so that identical failures of
@@ -44,6 +45,8 @@ export type DialSettings = {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   readonly isLeaf?: boolean;
+  /** The leaf connection names a cluster of its own, so that other servers recognize its subscriptions as a standby. */
+  readonly namesCluster?: boolean;
   /** A server that this rejects is left before the login. */
   readonly accepts?: ServerFilter | undefined;
 };
@@ -185,7 +188,13 @@ async function handshake(
   connection: NatsConnection,
   server: PooledServer,
   options: NatsOptions,
-  { lane, accepts, login, isTlsFirst }: DialSettings & { readonly login: Login; readonly isTlsFirst: boolean },
+  {
+    lane,
+    accepts,
+    namesCluster,
+    login,
+    isTlsFirst,
+  }: DialSettings & { readonly login: Login; readonly isTlsFirst: boolean },
 ): Promise<Refusal | undefined> {
   if (isTlsFirst) {
     const refusal = await ((await connection.connected())
@@ -212,7 +221,9 @@ async function handshake(
   const fields = connection.isLeaf
     ? leafFields(options.name, info, connection.isEncrypted)
     : connectFields(`${options.name} (${lane})`, info, connection.isEncrypted);
-  return (await connection.logIn({ ...fields, ...credentials })) ? undefined : refusalOf(connection);
+  // Older servers would mark their clients' subscriptions to the same subject with this origin too.
+  const origin = namesCluster && knowsRemoteStandbys(info) && { cluster: fields.name };
+  return (await connection.logIn({ ...fields, ...origin, ...credentials })) ? undefined : refusalOf(connection);
 }
 
 /**

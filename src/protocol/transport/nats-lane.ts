@@ -77,6 +77,23 @@ const joined = (refusals: ReadonlyMap<PooledServer, Refusal>): RingraftError => 
   return new RingraftError(first?.code ?? 'UNREACHABLE', sentences.join('; '), { cause: first?.cause });
 };
 
+export const attemptMsOf = ({ connectTimeoutMs }: NatsOptions): number =>
+  Math.min(connectTimeoutMs ?? defaultConnectTimeoutMs, maxAttemptMs);
+
+/** Detects a silent server. One that sends anything counts as alive, however late its pongs are. */
+export async function endWhenSilent(connection: NatsConnection): Promise<void> {
+  let silent = 0;
+  const ended = new AbortController();
+  void connection.closed.then(() => ended.abort());
+  while (!connection.isClosed) {
+    const { reads } = connection;
+    void connection.flush();
+    await sleep(pingMs, undefined, { signal: ended.signal }).catch(() => {});
+    silent = connection.reads === reads ? silent + 1 : 0;
+    if (silent === maxSilentPings) connection.destroy();
+  }
+}
+
 export class NatsLane implements MovableLane {
   /** The connection to publish on. Undefined while the lane is disconnected. */
   connection: NatsConnection | undefined;
@@ -183,10 +200,6 @@ export class NatsLane implements MovableLane {
     return this.events.interestChanged !== undefined;
   }
 
-  private get attemptMs(): number {
-    return Math.min(this.options.connectTimeoutMs ?? defaultConnectTimeoutMs, maxAttemptMs);
-  }
-
   /** Tries each server once. Returns undefined as soon as one accepts, otherwise the reason for each failure. */
   private async dialAll(): Promise<ReadonlyMap<PooledServer, Refusal> | undefined> {
     const refusals = new Map<PooledServer, Refusal>();
@@ -205,12 +218,12 @@ export class NatsLane implements MovableLane {
 
   private async dial(server: PooledServer, accepts?: ServerFilter): Promise<Attempt> {
     const { signal } = this.closing;
-    const settings = { lane: this.name, timeoutMs: this.attemptMs, signal, isLeaf: this.isLeaf, accepts };
+    const settings = { lane: this.name, timeoutMs: attemptMsOf(this.options), signal, isLeaf: this.isLeaf, accepts };
     const attempt = await dialNats(server, this.options, settings);
     if (!isConnection(attempt)) return attempt;
     const isLeaving = attempt.info?.ldm === true;
     if (!isLeaving && !this.isClosed) {
-      void this.ping(attempt);
+      void endWhenSilent(attempt);
       return attempt;
     }
     attempt.destroy();
@@ -260,20 +273,6 @@ export class NatsLane implements MovableLane {
     if (connection !== this.connection) return;
     this.heed(connection, server);
     if (connection.info?.ldm === true) void this.dialOn();
-  }
-
-  /** Detects a silent server. One that sends anything counts as alive, however late its pongs are. */
-  private async ping(connection: NatsConnection): Promise<void> {
-    let silent = 0;
-    const ended = new AbortController();
-    void connection.closed.then(() => ended.abort());
-    while (!connection.isClosed) {
-      const { reads } = connection;
-      void connection.flush();
-      await sleep(pingMs, undefined, { signal: ended.signal }).catch(() => {});
-      silent = connection.reads === reads ? silent + 1 : 0;
-      if (silent === maxSilentPings) connection.destroy();
-    }
   }
 
   /** The server reports every subscription above its limit. Those that were sent together become one error. */

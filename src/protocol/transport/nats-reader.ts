@@ -14,6 +14,8 @@ import { parseHeaders, reportsNoResponders } from './nats-headers.js';
 /** The handlers must not throw: Node.js would go on reading into the buffer of the previous read. */
 export type ServerEvents = {
   onMessage(subscriptionId: number, message: BusMessage): void;
+  /** A message on a leaf connection, with the queue groups that it is for. */
+  onLeafMessage?(queues: readonly string[], message: BusMessage): void;
   /** Any other operation, such as `INFO`, `PING` or `-ERR`. `name` is in upper case. */
   onOperation(name: string, argument: string): void;
   /** The stream is not the NATS protocol. */
@@ -44,6 +46,7 @@ const space = 0x20;
 const zero = 0x30;
 const lowerCaseBit = 0x20;
 const letterH = 0x68;
+const letterL = 0x6c;
 const letterM = 0x6d;
 
 /** The read buffer of all sockets. Everything that outlives a read is copied out of it. */
@@ -80,6 +83,14 @@ function numberField(bytes: Buffer, field: number): number {
   return number;
 }
 
+/**
+ * A reply subject that is not UTF-8 cannot be answered. Its replacement characters would also take more bytes, and the
+ * server closes a connection for a control line that is too long.
+ */
+const answerable = (replyTo: string): string | undefined => (replyTo.includes('\ufffd') ? undefined : replyTo);
+
+const sizeOf = (field = ''): number => (/^\d+$/.test(field) ? Number(field) : Number.NaN);
+
 /** Copies outside Node's buffer pool, since a retained small buffer would keep its whole pool slab alive. */
 function ownCopy(bytes: Buffer, start: number, end: number, length = end - start): Buffer {
   const copy = Buffer.allocUnsafeSlow(length);
@@ -95,8 +106,13 @@ export class NatsReader {
   /** The start of the control line in which an earlier read ended. */
   private lineStart: Buffer | undefined;
   private isBroken = false;
+  /** On a leaf connection: the queue groups of the message in `head`. */
+  private queues: readonly string[] = [];
 
-  constructor(private readonly events: ServerEvents) {}
+  constructor(
+    private readonly events: ServerEvents,
+    private readonly isLeaf = false,
+  ) {}
 
   /** The buffer for the next read. */
   get memory(): Buffer {
@@ -168,6 +184,10 @@ export class NatsReader {
   private parseLine(bytes: Buffer, start: number, feed: number): boolean {
     // No other operation of a server begins with the first letter of MSG or HMSG.
     const letter = (bytes[start] as number) | lowerCaseBit;
+    if (this.isLeaf) {
+      const isPlain = letter === letterL && ((bytes[start + 1] as number) | lowerCaseBit) === letterM;
+      if (isPlain || letter === letterH) return this.parseLeafLine(bytes.toString('utf8', start, feed), !isPlain);
+    }
     if (letter !== letterM && letter !== letterH) {
       const [, name = '', argument = ''] = /^(\S*)\s*(.*)$/s.exec(bytes.toString('utf8', start, feed).trim()) ?? [];
       this.events.onOperation(name.toUpperCase(), argument);
@@ -179,19 +199,36 @@ export class NatsReader {
     if (replyFields !== 0 && replyFields !== 1) return this.fail();
     head.subject = textField(bytes, 1);
     head.subscriptionId = numberField(bytes, 2);
-    const replyTo = replyFields === 1 ? textField(bytes, 3) : undefined;
-    // A reply subject that is not UTF-8 cannot be answered. Its replacement characters would also take more bytes, and
-    // the server closes a connection for a control line that is too long.
-    head.replyTo = replyTo?.includes('\ufffd') === true ? undefined : replyTo;
+    head.replyTo = replyFields === 1 ? answerable(textField(bytes, 3)) : undefined;
     head.headerBytes = letter === letterH ? numberField(bytes, count - 2) : 0;
     head.totalBytes = numberField(bytes, count - 1);
     return (head.headerBytes <= head.totalBytes && head.totalBytes <= maxMessageBytes) || this.fail();
   }
 
+  /** After the subject come `+ reply queues`, `| queues`, a reply subject alone, or nothing. The sizes end the line. */
+  private parseLeafLine(line: string, hasHeaders: boolean): boolean {
+    const { head } = this;
+    const [, subject = '', ...fields] = line.trimEnd().split(/[ \t]+/);
+    head.subject = subject;
+    head.totalBytes = sizeOf(fields.pop());
+    head.headerBytes = hasHeaders ? sizeOf(fields.pop()) : 0;
+    const marker = fields.length > 1 ? fields.shift() : '+';
+    if (marker !== '+' && marker !== '|') return this.fail();
+    const replyTo = marker === '+' ? fields.shift() : undefined;
+    head.replyTo = replyTo && answerable(replyTo);
+    this.queues = fields;
+    return (head.headerBytes <= head.totalBytes && head.totalBytes <= maxMessageBytes) || this.fail();
+  }
+
+  private emit(message: BusMessage): void {
+    if (this.isLeaf) this.events.onLeafMessage?.(this.queues, message);
+    else this.events.onMessage(this.head.subscriptionId, message);
+  }
+
   private deliver(bytes: Buffer, headerStart: number, payload: Buffer): void {
-    const { subject, subscriptionId, replyTo, headerBytes } = this.head;
+    const { subject, replyTo, headerBytes } = this.head;
     if (headerBytes === 0) {
-      this.events.onMessage(subscriptionId, { subject, payload, replyTo, headers: undefined, noResponders: false });
+      this.emit({ subject, payload, replyTo, headers: undefined, noResponders: false });
       return;
     }
     const isTooLong = headerBytes > maxHeaderBytes;
@@ -199,7 +236,7 @@ export class NatsReader {
     const headers = isTooLong ? undefined : parseHeaders(block);
     const noResponders = headers !== undefined && payload.length === 0 && reportsNoResponders(block);
     const message = { subject, payload, replyTo, headers, noResponders };
-    this.events.onMessage(subscriptionId, headers === undefined ? { ...message, hasBadHeaders: true } : message);
+    this.emit(headers === undefined ? { ...message, hasBadHeaders: true } : message);
   }
 
   private fail(): false {

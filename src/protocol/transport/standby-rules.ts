@@ -1,0 +1,54 @@
+/**
+ * When nats-server treats a leaf connection's queue subscription as a standby (`processMsgResults` in its
+ * server/client.go), and which subjects it sends there. Pure.
+ *
+ * A server prefers its own clients to its leaf connections. Other servers of its cluster can tell the two apart from
+ * 2.10.23 on, if the leaf connection has named a cluster of its own.
+ */
+import type { ServerInfo, SubjectPermission } from './nats-connection.js';
+import { covers, overlaps } from './subject-patterns.js';
+
+export function knowsRemoteStandbys({ version = '' }: ServerInfo): boolean {
+  const [major = 0, minor = 0, patch = 0] = version.split('.').map((part) => Number.parseInt(part, 10));
+  return (major - 2 || minor - 10 || patch - 23) >= 0;
+}
+
+/** The value of `Bus.serverOf`: the server's id, and its cluster if a standby may be anywhere in that. */
+export function serverKey(info: ServerInfo): string | undefined {
+  const { server_id: id, cluster } = info;
+  return id && cluster && knowsRemoteStandbys(info) ? `${id}@${cluster}` : id;
+}
+
+/** The key without its cluster, so that only the server itself suits a standby. */
+export const idOf = (key: string): string => key.split('@')[0] as string;
+
+export const fitness = { none: 0, usable: 1, best: 2 } as const;
+
+/** How well a server suits a standby behind `receiver`, a `serverKey`. Another server is best, since it fails apart. */
+export function fitnessOf(info: ServerInfo, receiver: string): number {
+  const [, id, cluster] = /^([^@]*)(?:@(.*))?$/s.exec(receiver) ?? [];
+  if (id === info.server_id) return cluster === undefined ? fitness.best : fitness.usable;
+  return cluster !== undefined && cluster === info.cluster && knowsRemoteStandbys(info) ? fitness.best : fitness.none;
+}
+
+/** A leaf connection. `namesCluster` has no effect at a server before 2.10.23. */
+export type Candidate = { readonly info: ServerInfo; readonly namesCluster: boolean };
+
+/**
+ * Like `fitnessOf`, where NATS may have servers from before 2.10.23. Those keep one entry for a newer server's client
+ * and its named leaf connection, and delete it when either unsubscribes. Without a receiver, any server is best.
+ */
+export function fitnessAmong(hasOldServers: boolean, { info, namesCluster }: Candidate, receiver?: string): number {
+  if (hasOldServers && namesCluster && knowsRemoteStandbys(info)) return fitness.none;
+  if (receiver === undefined) return fitness.best;
+  return fitnessOf(info, namesCluster ? receiver : idOf(receiver));
+}
+
+/** Whether all of `subject` is permitted. On a leaf connection, an entry with a queue name allows nothing. */
+export const permits = (subject: string, { allow, deny = [] }: SubjectPermission = {}): boolean =>
+  (allow?.some((entry) => covers(entry, subject)) ?? true) &&
+  !deny.some((entry) => overlaps(entry.split(/\s/)[0] as string, subject));
+
+/** A server keeps these from leaf connections, without saying so, unless its `default_js_domain` is empty. */
+export const isJetStreamDefault = (subject: string): boolean =>
+  ['$JS.API.>', '$KV.>', '$OBJ.>'].some((reserved) => overlaps(reserved, subject));

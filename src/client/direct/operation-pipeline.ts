@@ -103,12 +103,7 @@ export class OperationPipeline {
     });
     this.sender = new BatchSender(parts.bus, post, this.sequences, (id, error) => this.onTooLarge(id, error));
     const load = () => ({ toSend: this.outgoing.length, inFlight: this.queue.live.size });
-    this.pacing = new SendPacing(
-      parts.clock,
-      load,
-      () => this.flush(),
-      () => parts.door?.pacesWrites?.() === true,
-    );
+    this.pacing = new SendPacing(parts.clock, load, () => this.flush(), parts.door);
   }
 
   /** The number of live and waiting operations. */
@@ -157,7 +152,9 @@ export class OperationPipeline {
   private sendSoon(pending: PendingOperation): void {
     pending.state = OperationState.Outgoing;
     this.outgoing = withItem(this.outgoing, pending);
-    this.pacing.request();
+    const { door, routes } = this.parts;
+    const mayBeLocal = door !== undefined && !pending.isMerging;
+    this.pacing.request(mayBeLocal && routes.routeAt(pending.ringPosition).leader?.id === door.nodeId);
   }
 
   private flush(): void {

@@ -6,8 +6,12 @@
  *
  * The cost is that latency may rise by half when nodes have spare CPU. The client sends to all nodes at once, so that
  * the resulting messages between nodes are batched too.
+ *
+ * Operations whose leader is the node in this process need no message, so they do not wait: the node takes them at the
+ * start of its next turn. Once an operation for another node is queued, all wait together, so that none overtakes.
  */
 import type { Clock, Timer } from '../../base/index.js';
+import type { LocalChannel } from '../../protocol/transport/index.js';
 
 const manyInFlight = 8;
 /** Send once this share of the in-flight operations is queued, since there are few left to wait for. */
@@ -29,17 +33,27 @@ export class SendPacing {
   /** The moving average of the response time. */
   private answerMs = 0;
   private isTurnWaiting = false;
+  private isNodeTurnWaiting = false;
+  /** Whether the local node leads the shards of all queued operations. */
+  private areAllLocal = true;
   private timer: Timer | undefined;
 
   constructor(
     private readonly clock: Clock,
     private readonly load: () => SendLoad,
     private readonly send: () => void,
-    private readonly isNodePacing: () => boolean = () => false,
+    private readonly node?: Pick<LocalChannel, 'isOpen' | 'pacesWrites' | 'beforeTurn'>,
   ) {}
 
   /** Schedules a call of `send`. All requests until then share that call. */
-  request(): void {
+  request(isLeaderLocal = false): void {
+    const { node } = this;
+    if (isLeaderLocal && this.areAllLocal && node?.beforeTurn !== undefined && node.isOpen) {
+      if (!this.isNodeTurnWaiting) node.beforeTurn(this.onNodeTurn);
+      this.isNodeTurnWaiting = true;
+      return;
+    }
+    this.areAllLocal = false;
     if (this.isTurnWaiting) return;
     this.isTurnWaiting = true;
     this.clock.defer(this.onEndOfTurn);
@@ -55,12 +69,17 @@ export class SendPacing {
     this.timer = undefined;
   }
 
+  private readonly onNodeTurn = (): void => {
+    this.isNodeTurnWaiting = false;
+    if (this.areAllLocal) this.send();
+  };
+
   private readonly onEndOfTurn = (): void => {
     this.isTurnWaiting = false;
     const { toSend, inFlight } = this.load();
     if (toSend === 0) return;
     const agoMs = this.clock.nowMs() - this.lastSentMs;
-    const maxMs = this.isNodePacing() ? maxPacedGatherMs : maxGatherMs;
+    const maxMs = this.node?.pacesWrites?.() === true ? maxPacedGatherMs : maxGatherMs;
     const gatherMs = Math.min(Math.max(this.answerMs * gatherPart, minGatherMs), maxMs);
     if (inFlight < manyInFlight || toSend >= inFlight * enoughPart || agoMs >= gatherMs) this.sendNow();
     else this.timer ??= this.clock.after(gatherMs - agoMs, this.sendNow);
@@ -68,6 +87,7 @@ export class SendPacing {
 
   private readonly sendNow = (): void => {
     this.stop();
+    this.areAllLocal = true;
     this.lastSentMs = this.clock.nowMs();
     this.send();
   };

@@ -25,6 +25,11 @@ export type LocalChannel = {
    */
   readonly isOpen: boolean;
   take(batch: OperationBatch, tell: ResultListener): void;
+  /**
+   * Schedules a turn of the node, and calls `action` just before it, even if the channel has closed by then. The turn
+   * handles what `action` passes to `take`. Requires `isOpen`.
+   */
+  beforeTurn?(action: () => void): void;
   /** Whether the node would serve this read from its follower of the shard, so that it need not go to the leader. */
   servesAsFollower?(operation: Operation, shardId: ShardId): boolean;
   /** Whether the node gathers writes into large rounds itself, so that its client need not gather them for long. */

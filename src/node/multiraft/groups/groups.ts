@@ -19,6 +19,7 @@ const noGroups: readonly Group[] = [];
 export class RaftGroups implements Iterable<Group> {
   private readonly byShard = new Map<ShardId, Group>();
   private marked: Group[] = [];
+  private actions: (() => void)[] = [];
   private isTurnDue = false;
   private ended = false;
   /** Whether the node is shutting down. It then accepts no new operations and transfers its leaderships. */
@@ -72,7 +73,14 @@ export class RaftGroups implements Iterable<Group> {
     this.parts.clock.defer(this.takeTurn);
   }
 
+  /** Schedules a turn, and calls `action` just before it. The groups that `action` marks need no further turn. */
+  beforeTurn(action: () => void): void {
+    this.actions = withItem(this.actions, action);
+    this.schedule();
+  }
+
   private readonly takeTurn = (): void => {
+    while (this.actions.length > 0) this.actions.shift()?.();
     this.isTurnDue = false;
     this.guard(this.onTurn);
   };

@@ -45,6 +45,8 @@ export type AnswersParts = {
 export class Answers {
   /** Operations accepted and not yet answered. */
   inflight = 0;
+  /** The writes among them. */
+  inflightWrites = 0;
   /** The request bytes of the writes in flight. */
   private writtenBytes = 0;
   /** The number of writes in flight that return values. */
@@ -77,14 +79,18 @@ export class Answers {
   /** Counts an accepted operation, which may be a write, as in flight. */
   begin({ operation }: PendingOperation): void {
     this.inflight++;
-    this.writtenBytes += writtenBytesOf(operation);
+    const bytes = writtenBytesOf(operation);
+    if (bytes > 0) this.inflightWrites++;
+    this.writtenBytes += bytes;
     if (returnsValues(operation)) this.returning++;
   }
 
   /** Stops counting the operation as in flight, without sending a response. */
   end({ operation }: PendingOperation): void {
     this.inflight--;
-    this.writtenBytes -= writtenBytesOf(operation);
+    const bytes = writtenBytesOf(operation);
+    if (bytes > 0) this.inflightWrites--;
+    this.writtenBytes -= bytes;
     if (returnsValues(operation)) this.returning--;
   }
 

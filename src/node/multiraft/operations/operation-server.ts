@@ -74,6 +74,7 @@ export class OperationServer {
       get isOpen() {
         return !groups.hasEnded;
       },
+      beforeTurn: (action) => groups.beforeTurn(action),
       pacesWrites: () => writes.pacing.isActive,
       take: (batch, tell) => this.take(batch, tell),
       servesAsFollower: (operation, shardId) => followerReads.accepts(operation, shardId),

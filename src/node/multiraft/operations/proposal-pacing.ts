@@ -1,8 +1,12 @@
 /**
  * Adaptive batching of log entries. The proposals of one turn form a round: they share one message to each peer and one
- * sync on each node, which cost far more than a write. Plain requests trickle in through all nodes, so without pacing
+ * sync on each node, which cost far more than a write. Plain requests trickle in one by one, so without pacing
  * each round would carry a few writes. While many writes arrive and the node competes for a core, a round therefore
  * waits until it is large, or until twice the usual commit time has passed since the last one.
+ *
+ * Writes from other processes arrive in batches. While all writes come from the node's own client, nothing has batched
+ * them, so rounds grow larger. Such a round also ends once it has most of the writes that were recently in flight,
+ * because callers that await their responses send no more.
  *
  * A node with a core of its own never waits: it would only add latency, and once that core is saturated, the rounds grow
  * by themselves.
@@ -13,10 +17,19 @@ import type { RaftGroups } from '../groups/groups.js';
 
 export type CpuState = { readonly isContended: boolean };
 
-/** A round waits only if it and the previous one have this many writes together. */
-const manyWrites = 16;
-/** A round of this weight gains little by growing. A write weighs 1, plus 1 for each whole KiB of its value. */
-const fullWeight = 48;
+type Thresholds = {
+  /** A round waits only if it and the previous one have this many writes together. */
+  readonly manyWrites: number;
+  /** A round of this weight gains little by growing. A write weighs 1, plus 1 for each whole KiB of its value. */
+  readonly fullWeight: number;
+};
+
+const batched: Thresholds = { manyWrites: 16, fullWeight: 48 };
+const local: Thresholds = { manyWrites: 8, fullWeight: 256 };
+/** A round of local writes ends with this share of `peakInFlight`. */
+const enoughShare = 2 / 3;
+/** The number of rounds, from that of a write from another process on, to which `batched` applies. */
+const batchedRounds = 4;
 const bytesPerWeight = 1024;
 /** The interval between rounds, as a multiple of the commit time. */
 const intervalFactor = 2;
@@ -34,6 +47,10 @@ export class ProposalPacing {
   private writes = 0;
   private weight = 0;
   private lastWrites = 0;
+  private batchedRoundsLeft = 0;
+  /** The node's writes in flight when the latest local write arrived, and their maximum since the last round. */
+  private inFlight = 0;
+  private peakInFlight = 0;
   private lastRoundMs = Number.NEGATIVE_INFINITY;
   private commitMs = 0;
   private timer: Timer | undefined;
@@ -47,14 +64,31 @@ export class ProposalPacing {
 
   /** Whether a round would wait under the current load. */
   get isActive(): boolean {
-    if (this.writes + this.lastWrites < manyWrites || this.cpu === undefined) return false;
+    if (this.writes + this.lastWrites < this.thresholds.manyWrites || this.cpu === undefined) return false;
     return this.clock.nowMs() - this.lastRoundMs < idleMs && this.cpu.isContended;
   }
 
+  private get thresholds(): Thresholds {
+    return this.batchedRoundsLeft > 0 ? batched : local;
+  }
+
+  /** Records a write from another process. */
   noteWrite(valueBytes: number): void {
+    this.batchedRoundsLeft = batchedRounds;
+    this.add(valueBytes, false);
+  }
+
+  /** Records a write from the node's own client. `inFlight` counts the node's unanswered writes, with this one. */
+  noteLocalWrite(valueBytes: number, inFlight: number): void {
+    this.inFlight = inFlight;
+    this.peakInFlight = Math.max(this.peakInFlight, inFlight);
+    this.add(valueBytes, this.thresholds === local && this.writes + 1 >= enoughShare * this.peakInFlight);
+  }
+
+  private add(valueBytes: number, isEnough: boolean): void {
     this.writes++;
     this.weight += 1 + Math.floor(valueBytes / bytesPerWeight);
-    if (this.weight >= fullWeight && this.state === 'gathering') this.release();
+    if ((isEnough || this.weight >= this.thresholds.fullWeight) && this.state === 'gathering') this.release();
   }
 
   /** Records the time from a proposal to its commit. */
@@ -80,6 +114,8 @@ export class ProposalPacing {
     this.lastWrites = this.writes;
     this.writes = 0;
     this.weight = 0;
+    this.peakInFlight = this.inFlight;
+    if (this.batchedRoundsLeft > 0) this.batchedRoundsLeft--;
   }
 
   /** Returns false if the round need not wait. */
@@ -97,6 +133,7 @@ export class ProposalPacing {
     this.state = 'released';
     this.timer?.cancel();
     this.timer = undefined;
+    if (this.waiting.size === 0) return;
     for (const group of this.waiting) this.groups.mark(group);
     this.waiting.clear();
   }

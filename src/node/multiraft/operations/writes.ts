@@ -148,7 +148,9 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     const fullBuckets = this.parts.bounds?.admit(group, pending.operation);
     if (group.builder.oldBytesOf === undefined) this.weighOldValues(group);
     group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets);
-    this.pacing.noteWrite(pending.operation.value.length);
+    const valueBytes = pending.operation.value.length;
+    if (typeof pending.replyTo === 'string') this.pacing.noteWrite(valueBytes);
+    else this.pacing.noteLocalWrite(valueBytes, this.parts.answers.inflightWrites);
   }
 
   private weighOldValues({ builder, shardId }: Group): void {

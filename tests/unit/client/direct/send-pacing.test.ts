@@ -16,6 +16,7 @@ function pacingOf(inFlightBefore: number) {
   const sent: { readonly atMs: number; readonly count: number }[] = [];
   let toSend = 0;
   let inFlight = inFlightBefore;
+  const node = { isOpen: true, beforeTurn: (action: () => void) => clock.defer(action) };
   const pacing = new SendPacing(
     clock,
     () => ({ toSend, inFlight }),
@@ -23,9 +24,10 @@ function pacingOf(inFlightBefore: number) {
       sent.push({ atMs: clock.nowMs(), count: toSend });
       toSend = 0;
     },
+    node,
   );
-  const call = (count: number): void => {
-    for (let at = 0; at < count; at++) pacing.request();
+  const call = (count: number, isLeaderLocal = false): void => {
+    for (let at = 0; at < count; at++) pacing.request(isLeaderLocal);
     toSend += count;
     inFlight += count;
   };
@@ -33,7 +35,7 @@ function pacingOf(inFlightBefore: number) {
     for (let at = 0; at < count; at++) pacing.noteAnswer(tookMs);
     inFlight -= count;
   };
-  return { clock, sent, call, answer, pacing };
+  return { clock, sent, call, answer, pacing, node };
 }
 
 test('with few operations in flight, those of each turn are sent at its end', async (t) => {
@@ -147,4 +149,29 @@ test('nothing is sent after pacing has stopped', async (t) => {
   pacing.stop();
   await clock.advance(5);
   t.is(sent.length, 1);
+});
+
+test('operations with a local leader wait only together with one for another node', async (t) => {
+  const { clock, sent, call } = pacingOf(100);
+  for (const turn of [[false], [true], [true, false], [true]]) {
+    for (const isLeaderLocal of turn) call(1, isLeaderLocal);
+    await clock.advance(0);
+  }
+  await clock.advance(1);
+  call(2, true);
+  await clock.advance(0);
+  t.deepEqual(sent, [
+    { atMs: 0, count: 1 },
+    { atMs: 0, count: 1 },
+    { atMs: 1, count: 3 },
+    { atMs: 1, count: 2 },
+  ]);
+});
+
+test('operations do not wait for a turn of a node that has stopped', async (t) => {
+  const { clock, sent, call, node } = pacingOf(0);
+  Object.assign(node, { isOpen: false, beforeTurn: () => {} });
+  call(1, true);
+  await clock.advance(0);
+  t.deepEqual(sent, [{ atMs: 0, count: 1 }]);
 });

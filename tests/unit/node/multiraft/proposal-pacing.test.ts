@@ -21,7 +21,12 @@ function pacingOf(commitMs: number, isContended = true) {
     pacing.endTurn(clock.nowMs());
     return admitted;
   };
-  return { clock, marked, pacing, turn };
+  /** One turn with writes of the node's own client, while `earlier` writes are unanswered. */
+  const localTurn = (writes: number, earlier: number): boolean => {
+    for (let write = 1; write <= writes; write++) pacing.noteLocalWrite(100, earlier + write);
+    return turn(0).every(Boolean);
+  };
+  return { clock, marked, pacing, turn, localTurn };
 }
 
 test('a few writes, a large batch and large values are proposed at once', (t) => {
@@ -52,6 +57,31 @@ test('a waiting round ends as soon as it is large', (t) => {
   t.deepEqual(turn(47), [false, false]);
   t.deepEqual(turn(1), [true, true]);
   t.deepEqual([marked, clock.armed], [[one, other], 0]);
+});
+
+for (const [callers, enough] of [
+  [15, 10],
+  [300, 200],
+  [3000, 256],
+] as const) {
+  test(`a round of ${callers} local callers ends with ${enough} writes`, (t) => {
+    const { clock, localTurn } = pacingOf(5);
+    t.deepEqual([localTurn(callers, 0), localTurn(enough - 1, 0), localTurn(1, enough - 1)], [true, false, true]);
+    t.is(clock.armed, 0);
+  });
+}
+
+test('a lone local caller waits once after a burst, and not for the writes of a stalled shard', async (t) => {
+  const { clock, localTurn } = pacingOf(5);
+  localTurn(100, 0);
+  t.false(localTurn(1, 50));
+  await clock.advance(10);
+  t.deepEqual([localTurn(0, 51), localTurn(1, 50), localTurn(1, 50)], [true, true, true]);
+});
+
+test('local writes do not make the batch of another process wait', (t) => {
+  const { turn, localTurn } = pacingOf(5);
+  t.deepEqual([localTurn(300, 0), localTurn(1, 300), turn(48)], [true, false, [true, true]]);
 });
 
 test('a node with a core of its own proposes at once', (t) => {

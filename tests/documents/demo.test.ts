@@ -31,6 +31,7 @@ t.test('the demo checks every record and is gone afterwards', (t) =>
     const { code, stdout, stderr } = await kvctl(ground, 'demo', '--records', '2000');
     t.equal(code, 0, stderr);
     t.match(stdout.toString(), /2,000 of 2,000 records correct/);
+    t.match(stdout.toString(), /leaders=spread, n1, n2, n3 lead\n.*\n.*leaders=auto: n\d leads every shard/);
     t.match(stdout.toString(), /acknowledged writes lost +0\n/);
     t.equal(demoDirectory(ground.temporary), undefined);
     t.same(readdirSync(ground.cwd), []);

@@ -32,6 +32,7 @@ async function contender(
 ): Promise<Contender> {
   for (const id of measured.nodeIds) measured.start(id, ['--processes', String(processes)]);
   const client = await measured.until('a node answers', () => measured.cluster.client(operationTimeoutMs), 50);
+  await client.manage({ op: 'settings', set: { leaders: 'spread' } }, operationTimeoutMs);
   const count = processes * measured.nodeIds.length;
   const isSpread = ({ nodes }: ClusterView): boolean =>
     nodes.length === count && nodes.every(({ replicas }) => replicas > 0);

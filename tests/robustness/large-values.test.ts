@@ -135,7 +135,7 @@ t.test('a node at a server with a lower max_payload replicates large values, but
     shards: 1,
     inProcess: true,
     natsConfig,
-    settings: { buckets: largeBuckets },
+    settings: { buckets: largeBuckets, management: { leaders: 'spread' } },
   });
   const client = await cluster.client();
   // Until then the bootstrap may still need every node.

@@ -9,7 +9,11 @@ import { readyCluster } from '../support/ready-cluster.js';
 import { areRebuilt, load, replicaIds, shards, untilStatus, type Written } from '../support/repair-fixture.js';
 
 t.test('a node from an older copy of its data directory is rebuilt, and says so', async (t) => {
-  const cluster = await readyCluster(t, { shards, inProcess: ['n1', 'n2'] });
+  const cluster = await readyCluster(t, {
+    shards,
+    inProcess: ['n1', 'n2'],
+    settings: { management: { leaders: 'spread' } },
+  });
   const client = await cluster.client();
   const written: Written = new Map();
   const data = cluster.dataDirectoryOf('n3');

@@ -1,7 +1,7 @@
 /** Injects the faults of a self-managed cluster: admin commands, restarts, upgrades and the loss of machines. */
 
 import { isMoving, receivers, replicaNodesOf } from '../../src/node/cluster/planning.js';
-import { allShards, type ManagerRequest } from '../../src/protocol/wire/index.js';
+import { allShards, type ManagerRequest, mayPackLeaders } from '../../src/protocol/wire/index.js';
 import { isWhole } from './agreement.js';
 import { losingKinds } from './cluster-faults.js';
 import type { Fault } from './faults.js';
@@ -100,9 +100,11 @@ export class ClusterOrders {
         this.parts.order(order);
         return () => {};
       }
-      case 'set-moves':
-        this.parts.order({ op: 'settings', set: { maxMoves: 1 + Math.floor(fault.strength * 4) } });
+      case 'set-moves': {
+        const leaders = mayPackLeaders(map) ? 'spread' : 'packed';
+        this.parts.order({ op: 'settings', set: { maxMoves: 1 + Math.floor(fault.strength * 4), leaders } });
         return () => {};
+      }
       case 'set-replication': {
         const counts = this.parts.faults().some(({ kind }) => losingKinds.includes(kind)) ? [3, 5] : [1, 3, 5];
         const others = counts.filter((count) => count !== map.replication && count <= receivers(map).length);

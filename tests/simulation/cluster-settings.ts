@@ -1,4 +1,5 @@
 /** The node settings for one run of a self-managed cluster. */
+import type { ClusterSettings } from '../../src/protocol/wire/index.js';
 import type { ValueLimits } from '../../src/storage/value-files/index.js';
 import { retention, snapshotDelayMsOf, trimming } from './retention.js';
 import type { NodeSettings } from './sim-node.js';
@@ -45,3 +46,6 @@ export function drawNodeSettings(world: World, hasValueFiles = false): NodeSetti
     cacheBytes: world.pick([2000, 100_000]),
   };
 }
+
+/** The setting `leaders` at the bootstrap. Absent is as in a cluster that was upgraded. */
+export const leadersOf = (seed: number): Pick<ClusterSettings, 'leaders'> => (seed % 7 < 4 ? { leaders: 'auto' } : {});

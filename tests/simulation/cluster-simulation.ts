@@ -12,7 +12,7 @@ import { assertLinearizable, checkLeases, engineDelayMs } from './agreement.js';
 import { Violation } from './checks.js';
 import { drawClusterFaults } from './cluster-faults.js';
 import { ClusterOrders } from './cluster-orders.js';
-import { drawNodeSettings } from './cluster-settings.js';
+import { drawNodeSettings, leadersOf } from './cluster-settings.js';
 import { clusterKinds, type Fault, type FaultKind, faultKinds } from './faults.js';
 import { FullNode } from './full-node.js';
 import { Injection } from './injection.js';
@@ -81,7 +81,11 @@ class ClusterSimulation {
         shards: world.pick(company === undefined ? [2, 3, 5] : [1, 2, 3]),
         replication: 3,
         settings,
-        management: { downAfterMs: world.pick([1500, 3000, 6000]), maxMoves: world.pick([1, 2, 4]) },
+        management: {
+          downAfterMs: world.pick([1500, 3000, 6000]),
+          maxMoves: world.pick([1, 2, 4]),
+          ...leadersOf(seed),
+        },
         gossip: { periodMs: world.pick([250, 500]), pingTimeoutMs: 100 },
         buckets: [...wishesOf(buckets), ...bucketsOf(company)],
         onServing: (node) => this.splitLoad?.moveIn(node),

@@ -126,7 +126,7 @@ const weights: Readonly<Record<Exclude<FaultKind, ActionKind>, number>> = {
   decommission: 3,
   move: 5,
   'cancel-move': 3,
-  'set-moves': 1,
+  'set-moves': 4,
   'set-replication': 12,
   restart: 3,
   die: 3,

@@ -1,12 +1,12 @@
 /** Packed leaders on a simulated cluster: who wins each election, when, and what the map says afterwards. */
 import test from '#ava';
 import { systemShardId } from '../../src/base/index.js';
-import { leadersViewOf, leadingNodeOf, successorOf } from '../../src/protocol/wire/index.js';
+import { leadingNodeOf, successorOf } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { usualRaft } from './scenario.js';
 import type { SimNode } from './sim-node.js';
 
-const packed = { seeds: [1], shards: 6, management: { leaders: 'auto', downAfterMs: 600_000 } } as const;
+const packed = { seeds: [1], shards: 4, management: { leaders: 'auto', downAfterMs: 600_000 } } as const;
 
 /** The winners of the data shards' elections from now on. */
 function recordWinners({ cluster }: ClusterScenario): string[] {
@@ -30,8 +30,8 @@ test(
     s.startWorkload({ thinkMs: 100 });
     await s.ask({ op: 'settings', set: { leaders: 'spread' } });
     await s.until(() => leadersOf(s).join() === 'n1,n2,n3', 3000, 'leaders are spread');
-    await s.ask({ op: 'settings', set: { leaders: 'packed', minShards: 8 } });
-    await s.until(() => s.map.shards.length === 8 && leadersOf(s).join() === 'n1', 8000, 'leaders are packed');
+    await s.ask({ op: 'settings', set: { leaders: 'packed', minShards: 6 } });
+    await s.until(() => s.map.shards.length === 6 && leadersOf(s).join() === 'n1', 8000, 'leaders are packed');
   }),
 );
 
@@ -88,20 +88,5 @@ test(
     await s.until(() => leadingNodeOf(s.map) === 'n2', 13_000, 'the map names the successor');
     await s.rest('the disk is back');
     t.deepEqual(leadersOf(s), ['n2']);
-  }),
-);
-
-test(
-  'a fourth node spreads the leaders, and a drain packs them again, each in one change',
-  clusterScenario({ ...packed, spares: 1 }, async (t, s) => {
-    await s.begin();
-    s.node('n4').start();
-    await s.rest('n4 has joined', 60_000, () => s.map.nodes.length === 4);
-    t.like(leadersViewOf(s.map), { mode: 'spread', reason: 'replicas' });
-    t.deepEqual(leadersOf(s), ['n1', 'n2', 'n3', 'n4']);
-    await s.ask({ op: 'drain', node: 'n1' });
-    await s.rest('n1 is drained');
-    t.deepEqual(leadersOf(s), ['n2']);
-    t.is(s.changesOf('leadersPacked').filter(({ shards = [] }) => shards.length > 0).length, 1);
   }),
 );

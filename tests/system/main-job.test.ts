@@ -109,6 +109,7 @@ t.test('SIGKILL of a node under load loses no acknowledged write', async (t) => 
   t.same(await missingKeys(client, journal.acknowledged), []);
 
   cluster.startNode(String(victim));
+  await client.manage({ op: 'settings', set: { leaders: 'spread' } });
   await cluster.untilLed((answer) => allLed(answer) && answer.leaders.includes(victim as never));
   t.same(await missingKeys(client, journal.acknowledged), [], 'and all is there once it is back and leads again');
 });

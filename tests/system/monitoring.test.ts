@@ -95,6 +95,11 @@ t.test('the console serves its page, and shows a healthy cluster', async (t) => 
     look.cluster?.sentence,
     'Healthy: 3 nodes are up, and all 2 shards have a leader. The cluster survives 1 node failure.',
   );
+  const packed = /packed on n\d, successor n\d \(leaders=auto: /;
+  t.match(look.cluster?.leaders, packed);
+  t.match((await cluster.kvctl(['status'])).stdout.toString(), packed);
+  const { leaders } = JSON.parse((await cluster.kvctl(['status', '-o', 'json'])).stdout.toString());
+  t.has(leaders, { setting: 'auto', mode: 'packed', reason: 'fits' });
 });
 
 t.test('the console writes, lists and watches keys', async (t) => {

@@ -121,6 +121,7 @@ t.test('faults take effect, and a reset heals them', async (t) => {
 });
 
 t.test('the leader of a key is that of its shard', async (t) => {
+  await admin.admin.manage({ op: 'settings', set: { leaders: 'spread' } });
   const { map } = await admin.admin.map();
   const applied = async (): Promise<readonly number[]> => {
     const leaders = await Promise.all(map.shards.map(({ id }) => cluster.leaderOf({ shard: id })));

@@ -324,14 +324,14 @@ export class ChaosRun {
 
   /**
    * Returns one key for every shard in which the node is a follower. Writes to these keys are replicated to the node.
+   * For a node that leads all its shards, it returns their keys: the fault will make it a follower.
    */
   async keysFollowedBy(node: string): Promise<readonly string[]> {
     const { callers, shards } = this.started();
     const { map, leaders } = await (callers[0] as Caller).client.map();
-    const followed = map.shards.flatMap(({ replicas }, at) =>
-      leaders[at] !== node && replicas.some(({ nodeId }) => nodeId === node) ? [at] : [],
-    );
-    return followed.map((at) => shards.key('ballast/', at));
+    const held = map.shards.flatMap(({ replicas }, at) => (replicas.some(({ nodeId }) => nodeId === node) ? [at] : []));
+    const followed = held.filter((at) => leaders[at] !== node);
+    return (followed.length > 0 ? followed : held).map((at) => shards.key('ballast/', at));
   }
 
   /**

@@ -2,12 +2,14 @@
  * One cluster as its clients see it. Its network persists when its disks are rolled back or another cluster takes its
  * name.
  */
+
 import { newestFeatureLevel, supports } from '../../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../../src/client/direct/index.js';
 import type { OrderedReads } from '../../../src/node/watch/index.js';
 import { levelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
 import { checkLeases } from '../agreement.js';
 import { ClusterOrders } from '../cluster-orders.js';
+import { leadersOf } from '../cluster-settings.js';
 import type { Fault } from '../faults.js';
 import { Injection } from '../injection.js';
 import { Life, wallStartMs } from '../life.js';
@@ -174,7 +176,7 @@ export class Site {
       {
         ...{ founders, spares: machines - founders, shards: world.pick([1, 2, 3]), replication: 3 },
         ...{ settings, network: this.network, letter: this.source === undefined ? letter : 'm' },
-        management: { downAfterMs: world.pick([3000, 6000]), maxMoves: world.pick([1, 4]) },
+        management: { downAfterMs: world.pick([3000, 6000]), maxMoves: world.pick([1, 4]), ...leadersOf(world.seed) },
         gossip: { periodMs: 500, pingTimeoutMs: 100 },
         onStore: (store, node) => {
           if (this.cluster.nodes.includes(node)) recordChanges(this, store, node);

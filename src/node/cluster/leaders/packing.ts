@@ -51,6 +51,8 @@ function cheapest(nodes: readonly MapNode[], costsOf: (node: MapNode) => readonl
 export function choosePacking(map: ClusterMap, fitnessOf: FitnessOf): Leadership {
   const { all, complete } = holdersOf(map);
   const rankOf = (node: MapNode): number => leaderRankOf(node, map.settings);
+  if (complete.length > 0 && lowest(all.map(rankOf)) < lowest(complete.map(rankOf)))
+    return { mode: 'spread', reason: 'zones' };
   const [leading, successor] = [leadingNodeOf(map), successorOf(map)];
   const first = cheapest(complete, (node) => [
     fitnesses.indexOf(fitnessOf(node.id, 'leader')),
@@ -61,7 +63,6 @@ export function choosePacking(map: ClusterMap, fitnessOf: FitnessOf): Leadership
   // Where every node has every shard, spreading would find no fitter leader either.
   if (first === undefined || (complete.length < all.length && fitnessOf(first.id, 'leader') !== 'fit'))
     return { mode: 'spread', reason: 'replicas' };
-  if (lowest(all.map(rankOf)) < lowest(complete.map(rankOf))) return { mode: 'spread', reason: 'zones' };
   const others = complete.filter(({ id }) => id !== first.id && fitnessOf(id, 'successor') !== 'gone');
   const second = cheapest(others, (node) => [
     fitnesses.indexOf(fitnessOf(node.id, 'successor')),

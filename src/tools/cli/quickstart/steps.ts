@@ -1,9 +1,11 @@
 /** The steps of the tour. Each step verifies its claim and throws if the check fails. */
 
 import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { order } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import { initHash, ringHash } from '../../../protocol/ring/index.js';
-import { fetchHealth } from '../../health/index.js';
+import { type LeadersSetting, leadingNodeOf } from '../../../protocol/wire/index.js';
+import { fetchHealth, mapWithLeaders } from '../../health/index.js';
 import { inGroups, storeRecords } from '../../import-export/index.js';
 import { readState, startNode, systemProcesses } from '../../local-cluster/index.js';
 import type { Io } from '../../terminal/index.js';
@@ -167,6 +169,21 @@ async function newLeader(client: RingraftClient, at: number, killed: string): Pr
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
   throw new CheckFailed(`no other node took over from ${killed} in ${failoverTimeoutMs / 1000} s`);
+}
+
+/** Changes the setting `leaders` and waits until the leaders have moved. Returns the nodes that lead then. */
+export async function moveLeaders({ client, io }: Stage, setting: LeadersSetting): Promise<readonly string[]> {
+  await order(client, { op: 'settings', set: { leaders: setting } }, failoverTimeoutMs);
+  const deadline = performance.now() + 60_000;
+  while (performance.now() < deadline) {
+    stopIfAsked(io);
+    const { map, leaders } = await mapWithLeaders(client, failoverTimeoutMs);
+    const isInMode = (leadingNodeOf(map) === undefined) === (setting === 'spread');
+    if (isInMode && map.shards.every(({ replicas }, at) => leaders[at] === replicas[0]?.nodeId))
+      return [...new Set(leaders.map(String))].sort();
+    await new Promise((resolve) => setTimeout(resolve, 50));
+  }
+  throw new CheckFailed(`the leaders did not follow leaders=${setting}`);
 }
 
 /** Finds a key whose ring position is in `[start, end)`. */

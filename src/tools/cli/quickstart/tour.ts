@@ -1,10 +1,12 @@
 /**
  * The self-checking tour behind `npm start` and `kvctl demo`. On a dedicated cluster it stores and reads records, runs
- * a compare-and-swap, kills a leader, and reads every record back.
+ * a compare-and-swap, kills a leader, spreads the leaders, and reads every record back.
  */
+
 import { isRingraftError, messageOf } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
+import { leadingNodeOf } from '../../../protocol/wire/index.js';
 import {
   type Connect,
   killLocalCluster,
@@ -17,7 +19,16 @@ import {
 import { type Colors, colorsFor, exitCodes, type Io, table } from '../../terminal/index.js';
 import type { DataSet } from './data-set.js';
 import { showPartition } from './partition.js';
-import { CheckFailed, compareAndSwap, killLeader, load, type Stage, untilCaughtUp, verify } from './steps.js';
+import {
+  CheckFailed,
+  compareAndSwap,
+  killLeader,
+  load,
+  moveLeaders,
+  type Stage,
+  untilCaughtUp,
+  verify,
+} from './steps.js';
 
 type WebConsole = { readonly url: string; close(): Promise<void> };
 
@@ -110,9 +121,14 @@ async function show(stage: Stage, data: DataSet, printer: Printer): Promise<stri
   const away = await showFailover(stage, printer);
 
   heading('6. Read every record back');
+  const packedBy = leadingNodeOf(map) === undefined ? undefined : map.settings.leaders;
+  if (packedBy !== undefined)
+    say(`  one node led every shard; with leaders=spread, ${(await moveLeaders(stage, 'spread')).join(', ')} lead`);
   const verified = await verify(stage, data);
   const readRate = `${formatCount(verified.count / verified.seconds)}/s`;
   say(`  ${formatCount(verified.count)} of ${formatCount(records.length)} records correct (${readRate}, linearizable)`);
+  if (packedBy !== undefined)
+    say(`  back to leaders=${packedBy}: ${await moveLeaders(stage, packedBy)} leads every shard`);
   return [
     ['nodes, shards, replicas', `${map.nodes.length}, ${map.shards.length}, ${map.shards[0]?.replicas.length ?? 0}`],
     ['records stored', `${formatCount(loaded.count)} (${loadRate})`],

@@ -16,6 +16,7 @@ test('the default is two minutes of all fault kinds on five nodes, with a random
 test('options are parsed, and a duration may have a unit', (t) => {
   const flags = parse('--seconds', '5m', '--seed', '7', '--faults', 'kill, pause', '--nodes', '3', '-o', 'json');
   t.like(flags, { seconds: 300, seed: 7, kinds: ['kill', 'pause'], nodes: 3, json: true });
+  t.like(parse('--leaders', 'packed'), { leaders: 'packed', nodes: 3, replication: 3 });
 });
 
 for (const [args, message] of [
@@ -25,6 +26,7 @@ for (const [args, message] of [
   [['--seed', '1.5'], /--seed is a whole number/],
   [['--replication', '4'], /--replication is 1, 3 or 5/],
   [['--nodes', '3', '--replication', '5'], /at most the number of nodes/],
+  [['--leaders', 'packed', '--nodes', '5'], /requires as many replicas as nodes/],
   [['--backend', 'magic'], /proxy or netns/],
   [['--speed', 'fast'], /--speed is enforce or report/],
   [['-o', 'xml'], /json or table/],

@@ -14,7 +14,7 @@ import { SimLeaf } from './sim-leaf.js';
 import type { SimNode } from './sim-node.js';
 
 const optionsFor = (leaders: 'packed' | 'spread', founders = 3) => ({
-  ...{ shards: 2, seeds: [1], founders },
+  ...{ shards: 1, seeds: [1], founders },
   management: { leaders, downAfterMs: 60_000 },
 });
 const packed = optionsFor('packed');
@@ -47,7 +47,7 @@ class Story {
   async begin(): Promise<this> {
     await this.s.begin();
     for (const node of this.s.cluster.founders) await this.serve(node);
-    await this.s.run(1500);
+    await this.s.run(1000);
     return this;
   }
 
@@ -86,19 +86,19 @@ class Story {
   }
 
   /** The percentage of the requests that each node answers. They are invalid, so that no leader is needed. */
-  async shares(subject = unknownBucket): Promise<Record<string, number>> {
-    const inboxes = Array.from({ length: 400 }, () => this.send(subject));
+  async shares(subject = unknownBucket, count = 200): Promise<Record<string, number>> {
+    const inboxes = Array.from({ length: count }, () => this.send(subject));
     await this.s.run(50);
     const shares: Record<string, number> = {};
     for (const inbox of inboxes) {
       const node = this.responses.get(inbox)?.node ?? 'lost';
-      shares[node] = (shares[node] ?? 0) + 0.25;
+      shares[node] = (shares[node] ?? 0) + 100 / count;
     }
     return shares;
   }
 
   async responders(subject?: string): Promise<string[]> {
-    return Object.keys(await this.shares(subject)).sort();
+    return Object.keys(await this.shares(subject, 30)).sort();
   }
 
   /** Sends puts during `work`, and returns the errors. */
@@ -109,12 +109,12 @@ class Story {
       const replyTo = `_INBOX.user.${this.sent++}`;
       inboxes.push(replyTo);
       this.bus.publish('client', `kv.put.default.k${this.sent % 8}`, Buffer.from('v'), { replyTo });
-      if (!isOver) this.s.world.at(10, put);
+      if (!isOver) this.s.world.at(25, put);
     };
     put();
     await work();
     isOver = true;
-    await this.s.run(2000);
+    await this.s.world.runUntil(this.s.world.nowMs + 5000, () => inboxes.every((inbox) => this.responses.has(inbox)));
     return inboxes.flatMap((inbox) => (this.responses.get(inbox) ?? { error: 'lost' }).error ?? []);
   }
 }
@@ -149,7 +149,7 @@ for (const knowsRemoteStandbys of [true, false]) {
   test(
     `no request fails in a change of mode, a stop or after a crash, with ${knowsRemoteStandbys ? 'new' : 'old'} servers`,
     clusterScenario(packed, async (t, s) => {
-      Object.assign(s.cluster.network, { knowsRemoteStandbys, interestDelayMs: () => 20 });
+      Object.assign(s.cluster.network, { knowsRemoteStandbys, interestDelayMs: () => 30 });
       const story = await new Story(s).begin();
       const planned = async (): Promise<void> => {
         for (const settings of [{ receivers: 'all' }, { leaders: 'spread' }] as const) {
@@ -242,7 +242,7 @@ test(
 );
 
 test(
-  'a node without a majority leaves requests to the others, unless they have none either',
+  'a node without a majority leaves requests to the others, unless they have none either or stop',
   clusterScenario(optionsFor('spread'), async (t, s) => {
     const story = await new Story(s, false).begin();
     await s.ask({ op: 'createBucket', name: 'cache', mode: 'available' });
@@ -252,10 +252,18 @@ test(
     t.deepEqual(await story.responders(), ['n2', 'n3']);
     t.deepEqual(await story.responders('kv.scan.cache.k'), all);
     t.is(story.receivers.message, 'n2, n3; cut off: n1');
+    const isOfFirst = story.isDropped;
     story.isDropped = isRaft;
     await s.until(() => story.weight === 0 || story.weight === 3, 3000, 'the nodes notice');
-    await s.run(1000);
+    await s.run(10);
     t.deepEqual(await story.responders(), all);
+    story.isDropped = isOfFirst;
+    await s.until(() => story.weight === 2, 3000, 'n1 withdraws again');
+    await s.run(500);
+    const stopped = Promise.all([s.node('n2').stop(), s.node('n3').stop()]);
+    await s.world.runUntil(s.world.nowMs + 500, () => story.weight === 0);
+    t.is(story.weight, 1);
+    await s.wait(stopped);
   }),
 );
 

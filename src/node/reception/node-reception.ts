@@ -84,7 +84,8 @@ export class NodeReception implements Reception {
 
   /** Call it after the services have subscribed. */
   start(): void {
-    const { bus } = this.parts;
+    const { bus, leaf } = this.parts;
+    leaf?.onStandbyLost(() => this.decide());
     bus.onConnectionChange((lane, isConnected) => {
       if (lane !== 'client' || this.timer === undefined) return;
       if (isConnected) this.decide();
@@ -121,7 +122,7 @@ export class NodeReception implements Reception {
     const isRefused = role === 'standby' && this.subscriptions.isLeafRefused;
     const hasLeft = (role === 'standby' && !isRefused) || role === 'withdrawn';
     const obstacle = isRefused ? 'leafRefused' : this.obstacle;
-    const leafProblem = obstacle === 'leafNotBehind' ? this.parts.leaf?.problem : undefined;
+    const leafProblem = obstacle === 'leafNotBehind' ? this.parts.leaf?.standbyProblem : undefined;
     const outvoted = [...new Set(this.probes.silent.map(({ node }) => node))].sort();
     return {
       reception: {

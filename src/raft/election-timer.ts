@@ -26,7 +26,7 @@ export type ElectionPriority = 'high' | 'normal' | 'low';
 const timeoutRanges = { high: [1, 1.05], normal: [1, 2], low: [1.3, 1.8] } as const;
 
 export class ElectionTimer {
-  priority: ElectionPriority = 'normal';
+  private priority: ElectionPriority = 'normal';
   dueMs = never;
   /** The replica grants no vote or pre-vote until this time, because a leader's lease may depend on that. */
   private holdUntilMs: number;
@@ -99,6 +99,10 @@ export class ElectionTimer {
     this.yieldUntilMs = this.replica.clock.nowMs + this.yieldMs;
     this.dueMs = Math.max(this.dueMs, this.yieldUntilMs);
     this.yieldMs = 0;
+  }
+
+  setPriority(priority: ElectionPriority): void {
+    this.priority = priority;
   }
 
   noteCandidacy(): void {

@@ -264,7 +264,7 @@ export class Raft {
   }
 
   setElectionPriority(priority: ElectionPriority): void {
-    this.replica.electionTimer.priority = priority;
+    this.replica.electionTimer.setPriority(priority);
   }
 
   transferLeadership(to: ReplicaId, nowMs: number): TransferAnswer {

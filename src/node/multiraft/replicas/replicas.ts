@@ -201,8 +201,8 @@ export class Replicas {
   }
 
   private add(group: Group): void {
-    const { groups, maps, options } = this.parts;
-    followPreferences(group, maps, options.nodeId);
+    const { groups, maps } = this.parts;
+    followPreferences(group, maps, this.options.nodeId);
     groups.add(group);
   }
 
@@ -225,7 +225,7 @@ export class Replicas {
   adopt(map: ClusterMap): boolean {
     const { maps, groups } = this.parts;
     if (!maps.adopt(map)) return false;
-    for (const group of groups) followPreferences(group, maps, this.parts.options.nodeId);
+    for (const group of groups) followPreferences(group, maps, this.options.nodeId);
     this.removeObsolete();
     return true;
   }

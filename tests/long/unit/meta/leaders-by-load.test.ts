@@ -53,6 +53,7 @@ class Fixture {
       bus: { maxPayloadBytes: 2 ** 20 },
       onFatal,
       requestStatus: () => {},
+      raftSight: { silenceMsOf: () => 0, isDisplaced: () => false, hasUnfitDisk: () => false },
     };
     this.manager = await clock.until(Manager.begin(parts, keeping, async () => founding));
     await clock.advance(2000);

@@ -5,7 +5,6 @@
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
 import type { Bus, BusMessage, BusSubscription, LeafPort } from '../../src/protocol/transport/index.js';
-import { idOf } from '../../src/protocol/transport/standby-rules.js';
 import { hasNatsVersion } from '../support/nats-version.js';
 import {
   type Ending,
@@ -26,6 +25,7 @@ const grounds: Readonly<Record<string, (t: Ending) => QueueGround>> = {
 
 type Member = { readonly got: BusMessage[]; readonly subscription: BusSubscription };
 let roots = 0;
+const idOf = (server: string): string => server.split('@')[0] as string;
 
 async function begin(ground: QueueGround) {
   const root = `root${++roots}`;
@@ -157,7 +157,10 @@ for (const [kind, groundOf] of Object.entries(grounds)) {
     await g.behind(next, leaf);
     const receiver = await g.join(next);
     // The subscriptions at the former server end a moment later.
-    while ((await g.shares(receiver, standby))[1] !== 0) await g.sync(leaf);
+    for (let rounds = 0; (await g.shares(receiver, standby))[1] !== 0; rounds++) {
+      if (rounds === 200) throw new Error('the standby keeps getting a share');
+      await g.sync(leaf);
+    }
     await g.drain(receiver);
     t.deepEqual(await g.shares(standby), [600]);
   });

@@ -18,14 +18,7 @@ import { dialNats, isConnection } from './nats-dial.js';
 import { attemptMsOf, endWhenSilent } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 import { type PooledServer, ServerPool } from './server-pool.js';
-import {
-  type Candidate,
-  fitness,
-  fitnessAmong,
-  isJetStreamDefault,
-  knowsRemoteStandbys,
-  permits,
-} from './standby-rules.js';
+import { fitness, fitnessAmong, isJetStreamDefault, knowsRemoteStandbys, permits } from './standby-rules.js';
 import { testDefaultSubjects, testStandby } from './standby-test.js';
 
 /** The pause grows slowly, because behind a load balancer it takes several attempts to reach one server. */
@@ -36,7 +29,8 @@ const noServer =
   "no leaf connection stands behind the receiver's nats-server: jetstreamLeafServers must name that server or, " +
   'from nats-server 2.10.23 on, another of its cluster';
 
-type Link = Candidate & {
+type Link = {
+  readonly info: ServerInfo;
   readonly queues: LeafQueues;
   defaultSubjects: 'untested' | 'testing' | 'delivered' | 'denied';
 };
@@ -70,7 +64,10 @@ export class StandbyLink {
   }
 
   get problem(): string | undefined {
-    return this.current === undefined ? (this.failure ?? noServer) : undefined;
+    if (this.current !== undefined) return undefined;
+    const [old] = this.oldServers;
+    if (old === undefined || !this.followed?.includes('@')) return this.failure ?? noServer;
+    return `NATS has servers from both before and after 2.10.23: upgrade ${old.shown}`;
   }
 
   subscribe(member: QueueMember): BusSubscription {
@@ -100,14 +97,14 @@ export class StandbyLink {
     if (server === this.followed) return;
     this.followed = server;
     this.failure = undefined;
-    if (this.fitnessAt(this.current) === fitness.none) this.replace(undefined);
+    if (this.fitnessAt(this.current?.info) === fitness.none) this.replace(undefined);
     if (this.round === undefined) this.start();
     else this.retryNow();
   }
 
   standsBehind(server: string): boolean {
     this.start();
-    return this.fitnessAt(this.current, server) !== fitness.none;
+    return this.fitnessAt(this.current?.info, server) !== fitness.none;
   }
 
   private start(): void {
@@ -126,27 +123,27 @@ export class StandbyLink {
     setMaxListeners(0, this.round.signal);
   }
 
-  private fitnessAt(candidate: Candidate | undefined, receiver = this.followed): number {
-    return candidate === undefined ? fitness.none : fitnessAmong(this.oldServers.size > 0, candidate, receiver);
+  private fitnessAt(info: ServerInfo | undefined, receiver = this.followed): number {
+    return info === undefined ? fitness.none : fitnessAmong(this.oldServers.size > 0, info, receiver);
   }
 
   private noteVersion(server: PooledServer, info: ServerInfo): void {
     if (knowsRemoteStandbys(info)) this.oldServers.delete(server);
     else this.oldServers.add(server);
-    if (this.current === undefined || this.fitnessAt(this.current) !== fitness.none) return;
+    if (this.current === undefined || this.fitnessAt(this.current?.info) !== fitness.none) return;
     this.replace(undefined);
     this.retryNow();
     for (const listener of this.lossListeners) listener();
   }
 
-  private isBetter(candidate: Candidate): boolean {
-    return !this.closing.signal.aborted && this.fitnessAt(candidate) > this.fitnessAt(this.current);
+  private isBetter(info: ServerInfo): boolean {
+    return !this.closing.signal.aborted && this.fitnessAt(info) > this.fitnessAt(this.current?.info);
   }
 
   private async keepTrying(server: PooledServer): Promise<void> {
     for (let delayMs = retry.firstMs; !this.closing.signal.aborted; ) {
       const { signal } = this.round as AbortController;
-      if (this.fitnessAt(this.current) < fitness.best) {
+      if (this.fitnessAt(this.current?.info) < fitness.best) {
         const link = await this.dial(server);
         if (link !== undefined) await this.consider(link);
       }
@@ -158,11 +155,10 @@ export class StandbyLink {
   private async dial(server: PooledServer): Promise<Link | undefined> {
     // A server closes a leaf connection when another one with its name arrives.
     const options = { ...this.options, name: `${this.options.name} standby ${randomBytes(4).toString('hex')}` };
-    const namesCluster = this.oldServers.size === 0;
     let isWanted = false;
     const accepts = (info: ServerInfo): boolean => {
       this.noteVersion(server, info);
-      isWanted = this.isBetter({ info, namesCluster });
+      isWanted = this.isBetter(info);
       return isWanted;
     };
     const limits = { timeoutMs: attemptMsOf(options), signal: this.closing.signal };
@@ -171,10 +167,10 @@ export class StandbyLink {
         ...limits,
         lane: 'client',
         isLeaf: true,
-        namesCluster,
+        namesCluster: true,
         accepts,
       });
-      if (isConnection(attempt)) return this.open(attempt, namesCluster);
+      if (isConnection(attempt)) return this.open(attempt);
       if (isWanted) this.failure = attempt.what.replace('PLACES', () => server.shown);
     } catch (error) {
       // Certificate and key files may be missing briefly while they are renewed.
@@ -184,9 +180,9 @@ export class StandbyLink {
     return undefined;
   }
 
-  private open(connection: NatsConnection, namesCluster: boolean): Link {
+  private open(connection: NatsConnection): Link {
     const info = connection.info as ServerInfo;
-    const link: Link = { queues: new LeafQueues(connection), info, namesCluster, defaultSubjects: 'untested' };
+    const link: Link = { queues: new LeafQueues(connection), info, defaultSubjects: 'untested' };
     let isRefused = false;
     // After an error, such as too many subscriptions, it is unknown which subscriptions the server has.
     const onError = (text: string): void => {
@@ -210,8 +206,8 @@ export class StandbyLink {
   /** Tests a new connection, and moves to it if it is still better than the current one. */
   private async consider(link: Link): Promise<void> {
     const { connection } = link.queues;
-    const isWanted = (): boolean => !connection.isClosed && this.isBetter(link);
-    const isBehindSelf = this.fitnessAt(link, this.bus.serverOf?.('client') ?? '') !== fitness.none;
+    const isWanted = (): boolean => !connection.isClosed && this.isBetter(link.info);
+    const isBehindSelf = this.fitnessAt(link.info, this.bus.serverOf?.('client') ?? '') !== fitness.none;
     const problem = isWanted() ? await testStandby(link.queues, this.bus, isBehindSelf) : undefined;
     const needsDefault = [...this.members].some(({ subject }) => isJetStreamDefault(subject));
     if (problem === undefined && needsDefault && isWanted()) await this.probe(link);

@@ -19,9 +19,6 @@ export function serverKey(info: ServerInfo): string | undefined {
   return id && cluster && knowsRemoteStandbys(info) ? `${id}@${cluster}` : id;
 }
 
-/** The key without its cluster, so that only the server itself suits a standby. */
-export const idOf = (key: string): string => key.split('@')[0] as string;
-
 export const fitness = { none: 0, usable: 1, best: 2 } as const;
 
 /** How well a server suits a standby behind `receiver`, a `serverKey`. Another server is best, since it fails apart. */
@@ -31,17 +28,14 @@ export function fitnessOf(info: ServerInfo, receiver: string): number {
   return cluster !== undefined && cluster === info.cluster && knowsRemoteStandbys(info) ? fitness.best : fitness.none;
 }
 
-/** A leaf connection. `namesCluster` has no effect at a server before 2.10.23. */
-export type Candidate = { readonly info: ServerInfo; readonly namesCluster: boolean };
-
 /**
  * Like `fitnessOf`, where NATS may have servers from before 2.10.23. Those keep one entry for a newer server's client
- * and its named leaf connection, and delete it when either unsubscribes. Without a receiver, any server is best.
+ * and its leaf connection, and delete it when either unsubscribes. Without a receiver, any server is best.
  */
-export function fitnessAmong(hasOldServers: boolean, { info, namesCluster }: Candidate, receiver?: string): number {
-  if (hasOldServers && namesCluster && knowsRemoteStandbys(info)) return fitness.none;
+export function fitnessAmong(hasOldServers: boolean, info: ServerInfo, receiver?: string): number {
+  if (hasOldServers && knowsRemoteStandbys(info)) return fitness.none;
   if (receiver === undefined) return fitness.best;
-  return fitnessOf(info, namesCluster ? receiver : idOf(receiver));
+  return fitnessOf(info, receiver);
 }
 
 /** Whether all of `subject` is permitted. On a leaf connection, an entry with a queue name allows nothing. */

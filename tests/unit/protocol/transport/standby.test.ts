@@ -27,11 +27,9 @@ test("a standby prefers another server of the receiver's cluster, if both are of
   }
 });
 
-test("beside an older server, a standby names no cluster and stays at the receiver's server", (t) => {
-  const at = (id: string, namesCluster: boolean) =>
-    fitnessAmong(true, { info: server(id, '2.11.0'), namesCluster }, 'A@east');
-  t.is(at('A', false), fitness.best);
-  for (const result of [at('A', true), at('B', true), at('B', false)]) t.is(result, fitness.none);
+test('beside an older server, no newer one can have a standby', (t) => {
+  for (const id of ['A', 'B']) t.is(fitnessAmong(true, server(id, '2.11.0'), 'A@east'), fitness.none);
+  t.is(fitnessAmong(true, server('A', '2.9.10'), 'A'), fitness.best);
 });
 
 test('a subject is permitted only as a whole', (t) => {

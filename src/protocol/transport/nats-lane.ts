@@ -5,9 +5,10 @@
  * 1. Until the lane is closed, there is always a connection or an attempt to make one. Nothing that a server sends ends
  *    the lane.
  * 2. All waiting uses the monotonic clock.
- * 3. Every subscription exists on every open connection. When a server shuts down gracefully (lame duck mode) there are
- *    briefly two, so a message may be received twice. None is lost between the lane and either server, but the old server
- *    drops what reaches it from other servers after the subscription has moved.
+ * 3. Every subscription exists on every connection in use. When a server shuts down gracefully (lame duck mode), or the lane
+ *    moves, there are briefly two, so a message may be received twice. None is lost between the lane and either server,
+ *    but the old server drops what reaches it from other servers after the subscription has moved.
+ * 4. A spare connection has no subscriptions until it takes over.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, RingraftError } from '../../base/index.js';
@@ -136,16 +137,9 @@ export class NatsLane implements MovableLane {
     return this.connection?.info?.server_id;
   }
 
-  /**
-   * Moves a connected lane to the server with this id, or one that passes this filter, if a configured address leads
-   * there. Resolves with whether the lane is there. Each address is tried once, so behind a load balancer a later call
-   * may succeed.
-   */
-  async moveTo(target: string | ServerFilter): Promise<boolean> {
-    const accepts: ServerFilter = typeof target === 'string' ? (info) => info.server_id === target : target;
-    const isThere = (): boolean => this.connection?.info !== undefined && accepts(this.connection.info);
-    if (!isThere()) await this.move(this.pool.configured, accepts);
-    return isThere();
+  async moveTo(server: string): Promise<boolean> {
+    if (this.server !== server) await this.move(this.pool.configured, (info) => info.server_id === server);
+    return this.server === server;
   }
 
   moveAtRandom(): Promise<void> {

@@ -11,7 +11,7 @@ import { until } from '../support/until.js';
 
 const [own, frozen] = [nodeId('n1'), nodeId('n2')];
 const map = { level: newestFeatureLevel, nodes: [{ id: own }, { id: frozen }], buckets: [], settings: {} };
-const fastClock: Clock = { ...systemClock, after: (delayMs, action) => systemClock.after(delayMs / 25, action) };
+const fastClock: Clock = { ...systemClock, after: (delayMs, action) => systemClock.after(delayMs / 100, action) };
 
 test('a node outvotes a silent one with the weight that the limit allows', async (t) => {
   const server = await startNatsServer('max_subscriptions: 350');

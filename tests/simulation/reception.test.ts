@@ -97,6 +97,13 @@ class Story {
     return shares;
   }
 
+  async use(subjects: readonly string[], durationMs: number): Promise<void> {
+    for (let passedMs = 0; passedMs < durationMs; passedMs += 25) {
+      for (const subject of subjects) this.send(subject);
+      await this.s.run(25);
+    }
+  }
+
   async responders(subject?: string): Promise<string[]> {
     return Object.keys(await this.shares(subject, 30)).sort();
   }
@@ -183,16 +190,17 @@ for (const [leaders, hasLeaf] of [
       for (const node of [story.others[0] as SimNode, story.leading]) {
         const thaws = node !== story.leading;
         node.life?.pause();
-        await s.run(2000);
-        for (const subject of [unknownBucket, 'kv.scan.default.k']) {
+        const subjects = [unknownBucket, 'kv.scan.default.k'];
+        await story.use(subjects, 2000);
+        for (const subject of subjects) {
           const { lost = 0 } = await story.shares(subject);
           t.true(lost < 5, `${lost} % of ${subject}`);
         }
         t.regex(story.receivers.message, new RegExp(`outvoted connections: ${node.id}`));
         if (thaws) node.life?.resume();
         else node.crash(false);
-        await s.run(1500);
-        t.true(story.weight <= 3, `weight ${story.weight}`);
+        await s.until(() => story.weight <= 3, 4000, 'the weights are dropped');
+        await s.run(10);
       }
     }),
   );
@@ -204,7 +212,7 @@ test(
     const story = await new Story(s, false).begin();
     for (const id of ['n4', 'n5']) {
       s.node(id).life?.pause();
-      await s.run(2000);
+      await story.use([unknownBucket], 2000);
     }
     for (const node of all.map((id) => s.node(id))) {
       node.crash(false);
@@ -212,6 +220,7 @@ test(
       await story.serve(node);
       await s.run(1000);
     }
+    await story.use([unknownBucket], 500);
     t.is(story.weight, 1 + 16 + 3 * 128);
   }),
 );
@@ -233,7 +242,7 @@ test(
     }
     endpoint.setConnected(false);
     endpoint.setConnected(true);
-    await s.run(1000);
+    await story.use([unknownBucket], 1000);
     const { lost = 0 } = await story.shares();
     t.true(lost < 5, `${lost} %`);
     await frozen.close();
@@ -277,7 +286,7 @@ test(
     t.true(((await story.shares())[id] ?? 0) > 33);
     s.mend();
     s.isolate([id]);
-    await s.run(1000);
+    await story.use([unknownBucket], 1000);
     t.true(((await story.shares())[id] ?? 0) < 5);
   }),
 );

@@ -39,6 +39,7 @@ export type NodeReceptionParts = ClusterView & {
 const tickMs = 250;
 /** The first of these ticks may follow at once. */
 const overlapTicks = 2;
+const holdTicks = 8;
 const maxHandOverMs = 1000;
 
 export class NodeReception implements Reception {
@@ -58,6 +59,8 @@ export class NodeReception implements Reception {
   /** The first version of `own` that names the current cover. */
   private reliesSinceVersion = 0;
   private ticks = 0;
+  private holdsUntilTick = 0;
+  private isAwaitingServer = false;
   /** The ticks from which the leaf link's subscriptions count, and at which they end. */
   private leafTicks = { from: 0, until: 0 };
   /** Undefined before the start and after the hand-over. */
@@ -129,7 +132,7 @@ export class NodeReception implements Reception {
         role: hasLeft ? role : 'receiver',
         ...(!hasLeft && obstacle && { obstacle }),
         ...(leafProblem && { leafProblem }),
-        ...(weight > 1 && { outvoted }),
+        ...(weight > 1 && outvoted.length > 0 && { outvoted }),
       },
     };
   }
@@ -145,16 +148,17 @@ export class NodeReception implements Reception {
   private onDisconnect(): void {
     this.own = { ...this.own, connection: this.newConnection() };
     this.probes.listen();
-    this.weigh();
+    this.endOutvoting();
+    this.subscriptions.dropWeights();
     this.decide();
   }
 
   private onSubscriptionLimit(): void {
     if (this.timer === undefined) return;
-    if (this.outvotingWeight > 1) this.allowedWeight = this.outvotingWeight >> 1;
+    if (this.outvotingWeight > 1) this.allowedWeight = Math.max(1, this.own.weight >> 1);
     else if (this.subscriptions.holdsBuckets) this.allowedBuckets = this.buckets.length - 1;
     else return;
-    this.weigh();
+    this.outvotingWeight = Math.min(this.outvotingWeight, this.allowedWeight);
     this.decide();
     this.subscriptions.renew();
   }
@@ -171,23 +175,44 @@ export class NodeReception implements Reception {
       this.buckets = bucketsOfEveryNode(map);
     }
     this.isCutOff = lacksMajority(this.parts);
-    if (bus.isConnected('client')) this.probes.tick(this.others);
-    this.weigh();
+    // While the own server is slow, silence proves nothing, and more subscriptions would slow it further.
+    const isServerReady = bus.isConnected('client') && !this.isAwaitingServer;
+    if (isServerReady) {
+      this.probes.tick(this.others);
+      this.weigh();
+    }
     this.decide();
+    if (!isServerReady || this.timer === undefined) return;
+    this.subscriptions.approach(this.own.weight);
+    this.isAwaitingServer = true;
+    const onResponse = (): void => {
+      this.isAwaitingServer = false;
+    };
+    bus.flush('client').then(onResponse, onResponse);
   }
 
+  /** Weights only rise, until no connection has been silent for `holdTicks`. */
   private weigh(): void {
     const { own, isCutOff, probes } = this;
     const { live, silent } = probes;
     const { total, share } = weightsFor({ own, isCutOff, live, silent });
-    if (total === 1) this.allowedWeight = maxWeight;
-    const weight = Math.min(total, this.allowedWeight);
-    if (weight > 1 && this.outvotingWeight === 1) {
+    if (total === 1) {
+      if (isCutOff || this.ticks >= this.holdsUntilTick) this.endOutvoting();
+      return;
+    }
+    if (this.ticks > this.holdsUntilTick) {
       const nodes = silent.map(({ node }) => node);
       this.parts.logger.info({ nodes }, 'NATS still sends requests to connections that do not respond: outvoting them');
     }
-    this.outvotingWeight = weight;
-    this.share = share;
+    this.holdsUntilTick = this.ticks + holdTicks;
+    this.outvotingWeight = Math.min(Math.max(total, this.outvotingWeight), this.allowedWeight);
+    this.share = Math.max(share, this.share);
+  }
+
+  private endOutvoting(): void {
+    this.outvotingWeight = 1;
+    this.share = 1;
+    this.allowedWeight = maxWeight;
   }
 
   /** The node that should receive alone. */
@@ -253,7 +278,7 @@ export class NodeReception implements Reception {
       leafTicks.until = ticks + overlapTicks;
     }
     const role = this.roleWith(cover);
-    subscriptions.apply({ role, weight, buckets, usesLeaf: ticks < leafTicks.until });
+    subscriptions.apply({ role, buckets, usesLeaf: ticks < leafTicks.until });
     this.update({
       role,
       weight,

@@ -3,7 +3,8 @@
  *
  * Invariants:
  * 1. A subscription ends by draining, and only after those that replace it have been sent.
- * 2. Weight is a separate subscription that is sent last, so that a limit on subscriptions refuses nothing else.
+ * 2. Weight changes for a few subjects per step, first for those in use. Every server of a NATS cluster works on every
+ *    subscription, so thousands at once would stall them, and make more nodes seem silent.
  * 3. A standby stays on the client lane for each subject that its leaf link does not cover.
  */
 import { crc32 } from 'node:zlib';
@@ -21,7 +22,6 @@ export type Registration = {
 
 export type SubscriptionPlan = {
   readonly role: Role;
-  readonly weight: number;
   readonly usesLeaf: boolean;
   /** The buckets that every node receives. */
   readonly buckets: readonly string[];
@@ -30,20 +30,29 @@ export type SubscriptionPlan = {
 type Entry = Registration & {
   /** The subscriptions on the client lane, by subject. */
   readonly client: Map<string, BusSubscription>;
-  extra?: { readonly weight: number; readonly subscription: BusSubscription } | undefined;
+  /** The subscriptions that raise the weight of `subject` above 1. */
+  readonly extras: BusSubscription[];
+  weight: number;
+  /** The step in which the last request arrived. */
+  usedAtStep: number;
   standby?: BusSubscription | undefined;
   readonly draining: Set<Promise<void>>;
 };
 
 /** The subscriptions that must remain available to the node's other parts. */
 const reservedSubscriptions = 64;
+const usedSubjectsPerStep = 4;
+const stepsPerUnusedSubject = 2;
+/** A subject is in use for this many steps after a request. */
+const inUseSteps = 240;
 
 export class QueueSubscriptions {
   /** See `Presence.subjects`. */
   checksum = 0;
   private readonly entries = new Set<Entry>();
-  private plan: SubscriptionPlan = { role: 'member', weight: 1, usesLeaf: false, buckets: [] };
+  private plan: SubscriptionPlan = { role: 'member', usesLeaf: false, buckets: [] };
   private refusedStandbys = 0;
+  private step = 0;
 
   constructor(
     private readonly bus: Bus,
@@ -51,16 +60,27 @@ export class QueueSubscriptions {
   ) {}
 
   add(registration: Registration): BusSubscription {
-    const entry: Entry = { ...registration, client: new Map(), draining: new Set() };
+    const handler = (message: BusMessage): void => {
+      entry.usedAtStep = this.step;
+      registration.handler(message);
+    };
+    const entry: Entry = {
+      ...registration,
+      handler,
+      extras: [],
+      weight: 1,
+      usedAtStep: Number.NEGATIVE_INFINITY,
+      client: new Map(),
+      draining: new Set(),
+    };
     const checksum = crc32(entry.subject);
     this.entries.add(entry);
     this.checksum += checksum;
     this.place(entry);
-    this.weigh(entry);
     const remove = (): readonly BusSubscription[] => {
       if (!this.entries.delete(entry)) return [];
       this.checksum -= checksum;
-      return [...entry.client.values(), entry.extra?.subscription, entry.standby].filter((each) => each !== undefined);
+      return [...entry.client.values(), ...entry.extras, entry.standby].filter((each) => each !== undefined);
     };
     return {
       get refusal() {
@@ -85,13 +105,13 @@ export class QueueSubscriptions {
     const former = this.plan;
     let refused = 0;
     for (const { standby } of this.entries) if (standby?.refusal !== undefined) refused++;
-    const isSame = (['role', 'weight', 'usesLeaf', 'buckets'] as const).every((field) => plan[field] === former[field]);
+    const isSame = (['role', 'usesLeaf', 'buckets'] as const).every((field) => plan[field] === former[field]);
     if (isSame && refused === this.refusedStandbys) return;
     this.plan = plan;
     this.refusedStandbys = refused;
     for (const entry of this.entries) this.place(entry);
-    for (const entry of this.entries) this.weigh(entry);
-    if (plan.weight > 1 || this.holdsBuckets) this.testReserve();
+    if (this.holdsBuckets && (plan.role !== former.role || plan.buckets.length > former.buckets.length))
+      this.testReserve();
   }
 
   get holdsBuckets(): boolean {
@@ -99,19 +119,33 @@ export class QueueSubscriptions {
     return buckets.length > 0 && (role === 'standby' || role === 'withdrawn');
   }
 
+  /** Takes one step towards this weight. */
+  approach(weight: number): void {
+    const step = ++this.step;
+    const weightOf = ({ client, subject }: Entry): number => (client.has(subject) ? weight : 1);
+    const due = [...this.entries].filter((entry) => entry.weight !== weightOf(entry));
+    if (due.length === 0) return;
+    const used = due.filter(({ usedAtStep }) => step - usedAtStep <= inUseSteps);
+    used.sort((one, other) => other.usedAtStep - one.usedAtStep);
+    const unused = step % stepsPerUnusedSubject === 0 ? due.slice(0, 1) : [];
+    const chosen = used.length > 0 ? used.slice(0, usedSubjectsPerStep) : unused;
+    for (const entry of chosen) this.weigh(entry, weightOf(entry));
+    if (weight > 1 && chosen.length === due.length) this.testReserve();
+  }
+
+  dropWeights(): void {
+    for (const entry of this.entries) this.weigh(entry, 1);
+  }
+
   /** Subscribes again after NATS has refused subscriptions for their number, because it does not say which. */
   renew(): void {
-    for (const entry of this.entries) {
-      drain(entry, entry.extra?.subscription);
-      entry.extra = undefined;
-    }
+    this.dropWeights();
     for (const entry of this.entries) {
       const former = [...entry.client.values()];
       entry.client.clear();
       this.place(entry);
       for (const subscription of former) drain(entry, subscription);
     }
-    for (const entry of this.entries) this.weigh(entry);
   }
 
   /** Makes NATS report its limit now if it is near, and not when another part of the node needs a subscription. */
@@ -139,15 +173,15 @@ export class QueueSubscriptions {
     entry.standby = undefined;
   }
 
-  private weigh(entry: Entry): void {
-    const { subject, queue, handler, client, extra } = entry;
-    const weight = client.has(subject) ? this.plan.weight - 1 : 0;
-    if (weight === (extra?.weight ?? 0)) return;
-    drain(entry, extra?.subscription);
-    entry.extra =
-      weight === 0
-        ? undefined
-        : { weight, subscription: this.bus.subscribe('client', subject, handler, { queue, weight }) };
+  private weigh(entry: Entry, weight: number): void {
+    const { subject, queue, handler, extras } = entry;
+    if (weight < entry.weight) {
+      for (const extra of extras.splice(0)) drain(entry, extra);
+      entry.weight = 1;
+    }
+    if (weight === entry.weight) return;
+    extras.push(this.bus.subscribe('client', subject, handler, { queue, weight: weight - entry.weight }));
+    entry.weight = weight;
   }
 }
 

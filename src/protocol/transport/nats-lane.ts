@@ -51,8 +51,6 @@ type Dialled = { readonly connection: NatsConnection; readonly server: PooledSer
 export type LaneEvents = {
   readonly connectionChanged: (lane: Lane, connected: boolean) => void;
   readonly failed: (lane: Lane, error: RingraftError) => void;
-  /** Called when another connection has replaced an open one: after `moveTo`, or in lame duck mode. */
-  readonly moved?: () => void;
   /** Called when `maxPayloadBytes` changes. */
   readonly limitChanged: () => void;
   /** Present if the lane is a leaf connection. Called when a subject gets its first subscriber or loses its last. */
@@ -240,10 +238,7 @@ export class NatsLane implements MovableLane {
     };
     void connection.closed.then((error) => this.onEnd(connection, error));
     if (former === undefined) this.events.connectionChanged(this.name, true);
-    else {
-      void this.leave(former, connection);
-      this.events.moved?.();
-    }
+    else void this.leave(former, connection);
   }
 
   /** Closes the former connection without losing messages in either direction. */

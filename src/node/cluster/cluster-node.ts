@@ -205,6 +205,7 @@ export class ClusterNode {
       clock,
       map: () => host.maps.current,
       takeWork: () => host.takeWork(),
+      takeLagMs: () => host.takeLagMs(),
       program: () => host.program,
       ledShards: () => new Set([...host.replicas()].filter(({ raft }) => raft.isLeader).map(({ shardId }) => shardId)),
       bytesOf: (shard) => bytesOf(parts, host.maps.current, shard),

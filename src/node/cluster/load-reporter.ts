@@ -28,6 +28,7 @@ export type LoadReporterParts = {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly map: () => ClusterMap;
   readonly takeWork: () => Work;
+  readonly takeLagMs: () => number;
   readonly program: () => Pick<Program, 'processorMs' | 'eventLoopMs' | 'machine'>;
   readonly ledShards: () => ReadonlySet<ShardId>;
   /** Resolves with undefined if the engine cannot estimate the size. */
@@ -90,11 +91,12 @@ export class LoadReporter {
 
   private takeReport(nowMs: number): LoadReport {
     const { processorMs = 0, eventLoopMs = 0, machine } = this.parts.program();
+    const lagMs = Math.round(this.parts.takeLagMs());
     const hasMachine = machine !== undefined && supports(levelOf(this.parts.map()), 'packedLeaders');
     const report = {
       periodMs: Math.round(nowMs - this.lookedMs),
       processorMs: Math.round(processorMs - this.processorMs),
-      ...(hasMachine && { eventLoopMs: Math.max(0, Math.round(eventLoopMs - this.eventLoopMs)), machine }),
+      ...(hasMachine && { eventLoopMs: Math.max(0, Math.round(eventLoopMs - this.eventLoopMs)), lagMs, machine }),
       ...this.parts.takeWork(),
       sizes: this.sizes,
     };

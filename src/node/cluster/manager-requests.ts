@@ -84,6 +84,7 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
     operations: required('a whole number', isCount),
     processorMs: required('milliseconds', isCount),
     eventLoopMs: optional('milliseconds', isCount),
+    lagMs: optional('milliseconds', isCount),
     machine: optional('an object of hostname and cores', isMachine),
     shards: required('a list of what shards did', listOf(isWork)),
     sizes: required('a list of sizes of shards', listOf(isSize)),

@@ -34,10 +34,12 @@ type ReceivedReport = LoadReport & { readonly atMs: number };
 type WatchedArc = Pick<MapShard, 'arcStart' | 'arcEnd'> & { readonly sinceMs: number; bytes: number | null };
 /** All values are per second. */
 type ShardRates = { reads: number; writes: number; readonly byPosition: Map<number, number> };
+/** `busyShare` is from 0 to 1. */
+type EventLoopLoad = { readonly busyShare: number; readonly lagMs: number };
 type Means = {
   readonly atMs: number;
   readonly nodes: ReadonlyMap<NodeId, NodeLoad>;
-  readonly eventLoopShares: ReadonlyMap<NodeId, number>;
+  readonly eventLoops: ReadonlyMap<NodeId, EventLoopLoad>;
   readonly shards: ReadonlyMap<ShardId, ShardRates>;
 };
 
@@ -111,9 +113,8 @@ export class ShardLoads implements Loads {
     return [...this.currentMeans().nodes.values()].reduce((sum, load) => sum + load.operationsPerSecond, 0);
   }
 
-  /** The share of the time in which the node's event loop was busy, from 0 to 1. */
-  eventLoopShareOf(node: NodeId): number {
-    return this.currentMeans().eventLoopShares.get(node) ?? 0;
+  eventLoopOf(node: NodeId): EventLoopLoad {
+    return this.currentMeans().eventLoops.get(node) ?? { busyShare: 0, lagMs: 0 };
   }
 
   machineOf(node: NodeId): NodeMachine | undefined {
@@ -176,24 +177,25 @@ export class ShardLoads implements Loads {
     const nowMs = this.clock.nowMs();
     if (this.means !== undefined && nowMs - this.means.atMs < freshMs) return this.means;
     const nodes = new Map<NodeId, NodeLoad>();
-    const eventLoopShares = new Map<NodeId, number>();
+    const eventLoops = new Map<NodeId, EventLoopLoad>();
     const shards = new Map<ShardId, ShardRates>();
     for (const [node, reports] of this.reports) {
       // The time since the node's last report does not count as idle yet, because the next report will cover it.
       const endMs = Math.max(reports.at(-1)?.atMs ?? 0, nowMs - maxSilenceMs);
-      let [operations, processorMs, eventLoopMs] = [0, 0, 0];
+      let [operations, processorMs, eventLoopMs, lagMs] = [0, 0, 0, 0];
       for (const report of reports) {
         const weight = weightOf(report, endMs);
         operations += weight * report.operations;
         processorMs += weight * report.processorMs;
         eventLoopMs += weight * (report.eventLoopMs ?? 0);
+        lagMs += (weight * report.periodMs * (report.lagMs ?? 0)) / 1000;
         addShards(shards, report, weight);
       }
-      eventLoopShares.set(node, eventLoopMs / 1000);
+      eventLoops.set(node, { busyShare: eventLoopMs / 1000, lagMs });
       const processorShare = Math.round(processorMs) / 1000;
       nodes.set(node, { node, operationsPerSecond: Math.round(operations), processorShare });
     }
-    this.means = { atMs: nowMs, nodes, eventLoopShares, shards };
+    this.means = { atMs: nowMs, nodes, eventLoops, shards };
     return this.means;
   }
 }

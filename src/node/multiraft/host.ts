@@ -262,6 +262,11 @@ export class Host {
     return [...this.groups].reduce((sum, { raft }) => sum + raft.logDataBytes, 0);
   }
 
+  /** Returns the mean lag of the event loop since the last call. */
+  takeLagMs(): number {
+    return this.components.ticker.takeLagMs();
+  }
+
   get program(): Program {
     return this.parts.program ?? thisProgram;
   }

@@ -32,8 +32,10 @@ export type LoadReport = {
   readonly operations: number;
   /** The CPU time of all threads of the process. */
   readonly processorMs: number;
-  /** The time in which the event loop was not idle. From feature level 16, like `machine`. */
+  /** The time in which the event loop was not idle. From feature level 16, like the next two fields. */
   readonly eventLoopMs?: number;
+  /** The mean delay of the node's timers. */
+  readonly lagMs?: number;
   readonly machine?: NodeMachine;
   readonly shards: readonly ShardWork[];
   /** The sizes of some of the shards that the node leads. Later reports cover the rest. */

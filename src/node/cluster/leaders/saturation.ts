@@ -16,6 +16,8 @@ import { holdersOf } from './packing.js';
 const spreadAfterMs = 120_000;
 const packAfterMs = 600_000;
 const saturatedShare = 0.9;
+/** A loop that is never idle but has short turns is not saturated: more load only makes its batches larger. */
+const saturatedLagMs = 3;
 const calmShare = 0.5;
 /** Below this rate a node is busy with background work, of which spreading would not relieve it. */
 const minPerSecond = 20;
@@ -26,7 +28,7 @@ export class Saturation {
 
   constructor(
     private readonly clock: Pick<Clock, 'nowMs'>,
-    private readonly loads: Pick<ShardLoads, 'operationsPerSecond' | 'eventLoopShareOf' | 'machineOf'>,
+    private readonly loads: Pick<ShardLoads, 'operationsPerSecond' | 'eventLoopOf' | 'machineOf'>,
   ) {}
 
   /** Returns the spread state if the load calls for it. Call it about once a second. */
@@ -53,7 +55,8 @@ export class Saturation {
   }
 
   private isSaturated(node: NodeId): boolean {
-    return this.loads.eventLoopShareOf(node) >= saturatedShare;
+    const { busyShare, lagMs } = this.loads.eventLoopOf(node);
+    return busyShare >= saturatedShare && lagMs >= saturatedLagMs;
   }
 
   private canBeRelieved(map: ClusterMap, leading: NodeId): boolean {

@@ -27,6 +27,7 @@ export class Ticker {
   private timer: Timer | undefined;
   private tickedMs = Number.NEGATIVE_INFINITY;
   private dueMs: number | undefined;
+  private recent = { ticks: 0, lateMs: 0 };
   private readonly lateness = new LatencyCounts();
 
   constructor(private readonly parts: TickerParts) {}
@@ -49,6 +50,13 @@ export class Ticker {
     return this.lateness.figures;
   }
 
+  /** Returns the mean lag of the ticks since the last call. */
+  takeLagMs(): number {
+    const { ticks, lateMs } = this.recent;
+    this.recent = { ticks: 0, lateMs: 0 };
+    return ticks === 0 ? 0 : lateMs / ticks;
+  }
+
   private arm(delayMs: number): void {
     this.timer?.cancel();
     this.dueMs = this.parts.clock.nowMs() + delayMs;
@@ -61,6 +69,8 @@ export class Ticker {
     groups.guard(() => {
       const nowMs = clock.nowMs();
       if (this.dueMs !== undefined) this.lateness.note(momentOf(this.dueMs), momentOf(nowMs));
+      this.recent.ticks++;
+      this.recent.lateMs += Math.max(0, nowMs - (this.dueMs ?? nowMs));
       isQuiet = this.tickGroups(nowMs);
       for (const duty of duties) duty.check(nowMs);
       peers.slowDown(isQuiet ? quietKeepalives : 1);

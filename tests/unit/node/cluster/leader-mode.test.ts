@@ -45,7 +45,7 @@ async function serve(
   seconds: number,
   perSecond: number,
   busy: number,
-  machineOf = ownMachine,
+  { machineOf = ownMachine, lagMs = 4 } = {},
 ): Promise<void> {
   const reporters = three.map(
     (node) =>
@@ -53,6 +53,7 @@ async function serve(
         clock: f.clock,
         map: () => f.map,
         takeWork: () => ({ operations: node === n1 ? 4 * perSecond : 0, shards: [] }),
+        takeLagMs: () => lagMs,
         program: () => ({ eventLoopMs: node === n1 ? busy * f.clock.nowMs() : 0, machine: machineOf(node) }),
         ledShards: () => new Set(),
         bytesOf: async () => undefined,
@@ -94,6 +95,8 @@ test('nothing is packed while a node may run release 0.3', async (t) => {
 
 test('lasting saturation spreads the leaders, and only a long calm packs them again', async (t) => {
   const f = await start();
+  await serve(f, 160, 5000, 1, { lagMs: 2 });
+  t.deepEqual(preferred(f), [n1], 'a busy loop with short turns has capacity left');
   await serve(f, 100, 20_000, 1);
   await serve(f, 20, 20_000, 0.7);
   await serve(f, 100, 20_000, 1);
@@ -114,7 +117,7 @@ test('saturation spreads the leaders only if that is allowed and gains a core', 
   const modeWith = async (values: Partial<ClusterSettings>, cores: number): Promise<string> => {
     const f = await start();
     await set(f, values);
-    await serve(f, 160, 20_000, 1, () => ({ hostname: 'shared', cores }));
+    await serve(f, 160, 20_000, 1, { machineOf: () => ({ hostname: 'shared', cores }) });
     return leadersViewOf(f.map).mode;
   };
   t.is(await modeWith({}, 4), 'spread');

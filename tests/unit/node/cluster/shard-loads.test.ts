@@ -32,6 +32,7 @@ class Fixture {
       clock,
       map: () => this.map,
       takeWork: () => this.meter.take(),
+      takeLagMs: () => 0,
       program: () => this,
       ledShards: () => new Set(this.map.shards.map(({ id }) => id)),
       bytesOf: async ({ id }) => {

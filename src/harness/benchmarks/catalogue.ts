@@ -226,7 +226,7 @@ const matrix = (options: CatalogueOptions): readonly Workload[] =>
 const quickNames = ['put@1', 'put@256', 'get@256', 'batch-put@16', 'ycsb-a@256', 'ycsb-b@256'] as const;
 
 /** The workloads that the README shows. */
-const headlineNames = ['put@1', 'put@256', 'get@1', 'get@256', 'ycsb-a@256', 'ycsb-b@256'];
+const headlineNames = ['put@1', 'put@16', 'put@256', 'get@1', 'get@256', 'ycsb-a@256', 'ycsb-b@256'];
 
 /** The workloads that docs/performance.md shows. */
 const pageNames = [

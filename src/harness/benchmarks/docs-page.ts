@@ -120,6 +120,7 @@ function memoryOf({ results }: WorkloadResult, systems: Meta['systems']): string
 /** The representative workloads for the README, with labels that make sense without docs/performance.md. */
 const headlines: Readonly<Record<string, string>> = {
   'put@1': 'put, one at a time',
+  'put@16': 'put, 16 in flight',
   'put@256': 'put, 256 in flight',
   'get@1': 'get, one at a time',
   'get@256': 'get, 256 in flight',

@@ -10,7 +10,7 @@ import { connectEtcd } from './etcd/client.js';
 import { type BucketCalls, JetStreamClient, messagesOn } from './jetstream/client.js';
 import { loadDataset, runWorkload } from './jobs.js';
 import type { Order, Report } from './load-protocol.js';
-import type { PeerClient, Target } from './peer.js';
+import { basePeerOf, type PeerClient, type Target } from './peer.js';
 import { connectApplication } from './ringraft/application-client.js';
 import { connectRingraft } from './ringraft/client.js';
 import { connectPlain } from './ringraft/plain-client.js';
@@ -23,17 +23,16 @@ const connectBus = (url: string) => connectNats({ servers: [url], name: 'compare
 const connectBucket = async (url: string, usesNatsJs: boolean): Promise<BucketCalls> =>
   usesNatsJs ? (await import('./jetstream/nats-js.js')).connectNatsJs(url) : messagesOn(await connectBus(url));
 
-async function connectTo({ peer, servers, configFile, usesNatsJs = false }: Target): Promise<PeerClient> {
+async function connectTo({ peer: name, servers, configFile, usesNatsJs = false }: Target): Promise<PeerClient> {
+  const peer = basePeerOf(name);
   switch (peer) {
     case 'plain':
-    case 'before-plain':
       return connectPlain(servers, connectBus);
     case 'application':
       return connectApplication(servers, configFile as string);
     case 'bare':
       return connectBare(servers, connectBus);
     case 'ringraft':
-    case 'before':
       return connectRingraft(servers, connect, connectForChanges);
     case 'etcd':
       return connectEtcd(servers);

@@ -16,7 +16,7 @@ import type { ConnectBus } from './jetstream/client.js';
 import { JetStreamPeer } from './jetstream/peer.js';
 import { busyWords, loadNow, machineOf } from './machine.js';
 import { type CompareFlags, compareUsage, parseCompareFlags } from './options.js';
-import type { Peer, PeerName } from './peer.js';
+import { otherBuildPeers, type Peer, type PeerName } from './peer.js';
 import { tablesOf } from './report.js';
 import { type Comparison, comparisonIn, type Meta, ResultBook } from './results.js';
 import { OrderedPeer } from './ringraft/ordered-peer.js';
@@ -47,18 +47,22 @@ function otherBuildOf({ before, isSelection, workloads }: CompareFlags): OtherBu
 }
 
 function newPeer(name: PeerName, flags: CompareFlags, programs: ServerPrograms, before?: OtherBuild): Peer {
-  const { brokers, usesNatsJs } = flags;
+  const { brokers, tunesBrokers, usesNatsJs } = flags;
+  const other = name in otherBuildPeers ? before : undefined;
+  const setup = { brokers, tunesBrokers, natsServer: programs['nats-server'], other };
   const connectBus: ConnectBus = (url) => connectNats({ servers: [url], name: 'compare' }, ['client']);
   switch (name) {
     case 'plain':
     case 'application':
     case 'ringraft':
-      return new RingraftPeer(name, brokers, programs['nats-server']);
+    case 'no-leaf-plain':
     case 'before-plain':
     case 'before':
-      return new RingraftPeer(name, brokers, programs['nats-server'], before);
+      return new RingraftPeer(name, setup);
     case 'ordered':
-      return new OrderedPeer(brokers, programs['nats-server'], usesNatsJs);
+    case 'no-leaf-ordered':
+    case 'before-ordered':
+      return new OrderedPeer(name, setup, usesNatsJs);
     case 'bare':
       return new BarePeer(connectBus, brokers, programs['nats-server']);
     case 'etcd':

@@ -4,7 +4,7 @@ import { parseArgs } from 'node:util';
 import { messageOf, RingraftError } from '../../base/index.js';
 import { parseCount, parseDuration } from '../../base/text/index.js';
 import { chosenWorkloads, usualOptions } from './catalogue.js';
-import { type PeerName, peerNames, usesJetStreamClient } from './peer.js';
+import { basePeerOf, noLeafPeers, otherBuildPeers, type PeerName, peerNames, usesJetStreamClient } from './peer.js';
 import type { SessionOptions } from './session.js';
 
 /** The options that are passed to the session unchanged. */
@@ -22,6 +22,8 @@ export type CompareFlags = SessionFlags & {
   readonly usesNatsJs: boolean;
   /** The number of nats-servers that Ringraft's nodes share. */
   readonly brokers: number;
+  /** Those servers get the `GOMAXPROCS` of `kvctl up`. */
+  readonly tunesBrokers: boolean;
   /** The data directory. If undefined, a temporary one is used. */
   readonly directory: string | undefined;
   readonly install: boolean;
@@ -43,10 +45,12 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
                          headlines (what the README shows), all
   --peers a,b            what to compare Ringraft's direct client with: plain (Ringraft by plain NATS requests), application
                          (its TypeScript client on a secured cluster), etcd, jetstream, jetstream-sync, ordered (an ordered
-                         bucket of Ringraft, through the same client as JetStream) [default: all but ordered]
+                         bucket of Ringraft, through the same client as JetStream) [default: all but ordered];
+                         ordered:put@1+get@1 limits a peer to some of the workloads
   --nats-js              that client is the unchanged one of the package nats, instead of a lighter one with the same messages
-  --before KVD           also compare another build: the path of its dist/bin/kvd.js; with the peer plain also
-                         by plain requests; a workload of --only that the other build cannot run is refused
+  --before KVD           also compare another build: the path of its dist/bin/kvd.js; with the peers plain and
+                         ordered also in those ways; a workload of --only that the other build cannot run is refused
+  --without-leaf         also measure the peers plain and ordered in clusters without leaf links
   --bare                 also compare minimal programs that only sync puts and answer gets
   --repeats N            interleaved; medians are shown                      [default: 3; quick: 1]
   --seconds S            duration of each measurement                        [default: 5; quick: 2]
@@ -54,6 +58,7 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
   --settle S             once for each cluster, before its first measurement [default: 10; quick: 2]
   --shards N             shards of Ringraft                                  [default: 16]
   --brokers N            nats-servers of Ringraft and the bare programs: 1, as in \`kvctl up\`, or more [default: 3]
+  --tune-brokers         give Ringraft's nats-servers the GOMAXPROCS of \`kvctl up\`; other systems stay as shipped
   --records N            keys of most workloads                              [default: 100000]
   --many-keys N          keys of the family \`keys\`                           [default: 1000000]
   --client-processes N   maximum; one more is tried when they are busy       [default: 2]
@@ -91,17 +96,23 @@ export function parseCompareFlags(args: readonly string[]): CompareFlags | undef
     manyKeys: count('many-keys', usualOptions.manyKeys),
   };
   const only = listOf(values.only, '--only');
-  const peers = peersOf(listOf(values.peers, '--peers'));
+  const workloads = chosenWorkloads(only, quick, sizes);
+  const listed = listOf(values.peers, '--peers');
+  const peers = peersOf(listed?.map((text) => text.replace(/:.*/, '')));
+  const withoutLeaf = values['without-leaf'] === true ? counterpartsOf(peers, noLeafPeers) : undefined;
+  if (withoutLeaf?.length === 0) throw wrong('--without-leaf needs one of the peers plain and ordered');
   const usesNatsJs = values['nats-js'] === true;
   if (usesNatsJs && !peers.some(usesJetStreamClient))
     throw wrong('--nats-js needs one of the peers ordered, jetstream and jetstream-sync');
   return {
-    workloads: chosenWorkloads(only, quick, sizes),
+    workloads,
+    workloadsByPeer: workloadsByPeerOf(listed ?? [], workloads),
     isSelection: only !== undefined && !only.includes('all'),
     peers: [
       ...peers,
-      ...(values.before !== undefined && peers.includes('plain') ? (['before-plain'] as const) : []),
-      ...(['before', 'bare'] as const).filter((name) => values[name] !== undefined),
+      ...(withoutLeaf ?? []),
+      ...(values.before === undefined ? [] : counterpartsOf(peers, otherBuildPeers)),
+      ...(values.bare === true ? (['bare'] as const) : []),
     ],
     before: values.before === undefined ? undefined : resolve(values.before),
     quick,
@@ -114,6 +125,7 @@ export function parseCompareFlags(args: readonly string[]): CompareFlags | undef
     maxProcesses: count('client-processes', 2),
     shards: count('shards', 16),
     brokers: count('brokers', 3),
+    tunesBrokers: values['tune-brokers'] === true,
     directory: values.directory,
     keep: values.keep === true,
     install: values.install === true,
@@ -143,6 +155,26 @@ function peersOf(names: readonly string[] | undefined): readonly PeerName[] {
   return peerNames.filter((name) => name === 'ringraft' || (names?.includes(name) ?? name !== 'ordered'));
 }
 
+const counterpartsOf = (peers: readonly PeerName[], table: Partial<Record<PeerName, PeerName>>): readonly PeerName[] =>
+  (Object.keys(table) as PeerName[]).filter((name) => peers.includes(basePeerOf(name)));
+
+/** Parses the entries of `--peers` that have the form `PEER:WORKLOAD+WORKLOAD`. */
+function workloadsByPeerOf(
+  listed: readonly string[],
+  workloads: SessionFlags['workloads'],
+): SessionFlags['workloadsByPeer'] {
+  const byPeer = new Map<string, readonly string[]>();
+  for (const text of listed.filter((each) => each.includes(':'))) {
+    const [peer = '', ...names] = text.split(/[:+]/);
+    if (peer === 'ringraft') throw wrong(`--peers ${text}: the direct client runs every workload. Use --only`);
+    const unknown = names.find((name) => !workloads.some((workload) => workload.name === name));
+    if (unknown !== undefined)
+      throw wrong(`--peers ${text}: "${unknown}" is not a selected workload. Add it to --only`);
+    byPeer.set(peer, [...(byPeer.get(peer) ?? []), ...names]);
+  }
+  return byPeer;
+}
+
 function parse(args: readonly string[]) {
   const text = { type: 'string' } as const;
   const flag = { type: 'boolean' } as const;
@@ -155,6 +187,8 @@ function parse(args: readonly string[]) {
         peers: text,
         before: text,
         bare: flag,
+        'without-leaf': flag,
+        'tune-brokers': flag,
         'nats-js': flag,
         repeats: text,
         seconds: text,

@@ -20,15 +20,26 @@ export const peerNames = [
   'jetstream-sync',
   'jetstream',
 ] as const;
-/** Measured only on request: another build of Ringraft, by plain requests and directly, and the bare baseline. */
-export type YardstickName = 'before-plain' | 'before' | 'bare';
-export type PeerName = (typeof peerNames)[number] | YardstickName;
+type ListedName = (typeof peerNames)[number];
+
+/** The counterparts of Ringraft's peers in another build, and in a cluster without leaf links. They have the same client. */
+export const otherBuildPeers = { 'before-plain': 'plain', before: 'ringraft', 'before-ordered': 'ordered' } as const;
+export const noLeafPeers = { 'no-leaf-plain': 'plain', 'no-leaf-ordered': 'ordered' } as const;
+const counterparts = { ...otherBuildPeers, ...noLeafPeers };
+type CounterpartName = keyof typeof counterparts;
+
+/** The counterparts and the bare baseline are measured only on request. */
+export type PeerName = ListedName | CounterpartName | 'bare';
+
+const isCounterpart = (name: PeerName): name is CounterpartName => name in counterparts;
+
+/** The peer of which this one is a counterpart, or else the peer itself. */
+export const basePeerOf = (name: PeerName): ListedName | 'bare' => (isCounterpart(name) ? counterparts[name] : name);
 
 export const usesJetStreamClient = (name: PeerName): boolean =>
-  ['ordered', 'jetstream', 'jetstream-sync'].includes(name);
+  ['ordered', 'jetstream', 'jetstream-sync'].includes(basePeerOf(name));
 
-export const isRingraft = (name: PeerName): boolean =>
-  ['plain', 'application', 'ringraft', 'before-plain', 'before'].includes(name);
+export const isRingraft = (name: PeerName): boolean => ['plain', 'application', 'ringraft'].includes(basePeerOf(name));
 
 /** What a load process needs to reach a cluster. */
 export type Target = {

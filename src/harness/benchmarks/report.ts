@@ -4,6 +4,7 @@ import { formatCount } from '../../base/text/index.js';
 import { type Colors, table } from '../../tools/terminal/index.js';
 import { busyWords } from './machine.js';
 import { partsOf } from './promises.js';
+import { ratioTableOf } from './ratio-table.js';
 import type { Comparison, SystemResult, WorkloadResult } from './results.js';
 import { busyLimit } from './setting.js';
 
@@ -48,6 +49,7 @@ export function tablesOf({ meta, workloads }: Comparison, colors: Colors): strin
   const busy = busyWords(meta.machine, meta.otherLoad);
   return [
     ...parts,
+    ...ratioTableOf({ meta, workloads }, colors),
     `${meta.command}, ${meta.date}; ${meta.repeats} interleaved, ${meta.seconds} s each; Ringraft with ${meta.shards} shards`,
     `${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}`,
     ...systems,

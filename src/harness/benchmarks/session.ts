@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { messageOf, pause, RingraftError, systemClock } from '../../base/index.js';
 import { Loaders, type Measured, type Setting } from './loaders.js';
 import { writeBack } from './machine.js';
-import { isRingraft, type Peer, type Target } from './peer.js';
+import { basePeerOf, isRingraft, type Peer, type Target } from './peer.js';
 import type { ResultBook } from './results.js';
 import { isRunning, residentMegabytes } from './server-processes.js';
 import { bestSetting } from './setting.js';
@@ -16,6 +16,8 @@ import { isLoading, type Workload } from './workload.js';
 export type SessionOptions = {
   readonly peers: readonly Peer[];
   readonly workloads: readonly Workload[];
+  /** The names of the workloads of those peers that do not run all. They apply to a peer's counterparts too. */
+  readonly workloadsByPeer: ReadonlyMap<string, readonly string[]>;
   readonly repeats: number;
   readonly seconds: number;
   readonly warmupSeconds: number;
@@ -82,7 +84,9 @@ export class Session {
 
   /** The workloads that this system supports. */
   private possible(peer: Peer, { workloads }: Stage): readonly Workload[] {
+    const selected = this.options.workloadsByPeer.get(basePeerOf(peer.name));
     return workloads.filter((workload) => {
+      if (selected?.includes(workload.name) === false) return false;
       const isOnlyOurs = workload.shards !== undefined && !isRingraft(peer.name);
       const why = isOnlyOurs ? 'has no shards' : peer.lacks(workload);
       if (why !== undefined && !isOnlyOurs) this.book.note(workload.name, `${peer.title} ${why}`);

@@ -1,6 +1,6 @@
 /**
  * Chooses how to drive a workload so that the system, not its client, is the bottleneck. It runs a short trial on each
- * route, then adds load processes while they are saturated. The trials also warm the system up.
+ * route, then adds load processes while they are saturated.
  */
 import type { Measured, Setting } from './loaders.js';
 
@@ -17,6 +17,8 @@ export async function bestSetting(
   maxProcesses: number,
   trial: Trial,
 ): Promise<Setting> {
+  const [first, ...others] = routes;
+  if (first !== undefined && others.length === 0 && maxProcesses === 1) return { route: first, processes: 1 };
   let best: Measured | undefined;
   for (const route of routes) {
     const measured = await trial({ route, processes: 1 });

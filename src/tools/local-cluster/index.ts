@@ -9,6 +9,7 @@ export { freePorts } from './ports.js';
 export { isRunning, type LocalProcess, statOf } from './process-facts.js';
 export {
   allocatorSettings,
+  brokerSettings,
   type LocalProcesses,
   smallNodeSettings,
   startDetached,

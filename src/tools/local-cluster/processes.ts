@@ -41,7 +41,7 @@ export const smallNodeSettings: Readonly<Record<string, string>> = { [availableM
  * Limits nats-server to a quarter of the cores. By default its idle threads spin on all of them, which costs 14 to 18 %
  * more CPU time per put beside busy nodes (docs/performance.md).
  */
-const brokerSettings = (cores: number): Readonly<Record<string, string>> => ({
+export const brokerSettings = (cores: number): Readonly<Record<string, string>> => ({
   GOMAXPROCS: String(Math.max(1, Math.floor(cores / 4))),
 });
 

@@ -2,24 +2,28 @@
 import { bucket } from '../jetstream/bucket.js';
 import { jetStreamClientWords, lackOfJetStream } from '../jetstream/client.js';
 import type { StartRequest, Target } from '../peer.js';
-import type { ServerProgram } from '../server-programs.js';
 import type { Workload } from '../workload.js';
-import { RingraftPeer } from './peer.js';
+import { hasOrderedBuckets } from './other-build.js';
+import { RingraftPeer, type RingraftSetup } from './peer.js';
 
 export class OrderedPeer extends RingraftPeer {
   override readonly client: string;
 
   constructor(
-    brokers: number,
-    natsServer: ServerProgram | undefined,
+    name: 'ordered' | 'no-leaf-ordered' | 'before-ordered',
+    setup: RingraftSetup,
     private readonly usesNatsJs: boolean,
   ) {
-    super('ordered', brokers, natsServer);
+    super(name, setup);
     this.client = jetStreamClientWords(usesNatsJs);
   }
 
   protected override get buckets(): object {
-    return { jetstreamDefault: true, buckets: [{ name: bucket, id: 1, ordered: true }] };
+    return { buckets: [{ name: bucket, id: 1, ordered: true }] };
+  }
+
+  override missing(): string | undefined {
+    return hasOrderedBuckets(this.setup.other) ? super.missing() : 'that build has no ordered buckets';
   }
 
   override lacks(workload: Workload): string | undefined {

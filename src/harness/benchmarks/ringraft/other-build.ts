@@ -43,6 +43,9 @@ export const rocksdbEnvironment = (): NodeJS.ProcessEnv => ({
 
 const isFirstRelease = ({ version }: OtherBuild): boolean => version.startsWith('0.1.');
 
+/** They came with release 0.3, as did `jetstreamDefault` and leaf links. Undefined stands for this build. */
+export const hasOrderedBuckets = (build: OtherBuild | undefined): boolean => !/^0\.[12]\./.test(build?.version ?? '');
+
 /**
  * The arguments of this build's kvd, for the other build. Release 0.1 always runs one process and has no flag for that. Every other
  * argument stays, so a kvd that cannot honour one refuses it by name.

@@ -1,11 +1,14 @@
 /** Runs Ringraft on this machine: three kvd processes and the nats-servers that they share. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 import { packageRoot } from '../../../base/index.js';
 import { connect } from '../../../client/connection/index.js';
 import {
   allocatorSettings,
+  brokerSettings,
+  type Connect,
   freePorts,
   kvdPath,
   type LocalState,
@@ -25,22 +28,31 @@ import {
   fileNames,
   parseApplications,
 } from '../../../tools/security/index.js';
-import type { Peer, StartRequest, Target } from '../peer.js';
+import { noLeafPeers, type Peer, type StartRequest, type Target } from '../peer.js';
 import { environmentAsShipped, type ServerProcess } from '../server-processes.js';
 import type { ServerProgram } from '../server-programs.js';
 import type { Workload } from '../workload.js';
 import { bucketName, clusterName } from './deployment.js';
-import { argumentsFor, lackOf, type OtherBuild, rocksdbEnvironment } from './other-build.js';
+import { argumentsFor, hasOrderedBuckets, lackOf, type OtherBuild, rocksdbEnvironment } from './other-build.js';
+import { untilOneReceiver } from './reception.js';
 import { lackOfSingleKeys } from './single-keys.js';
 
 const root = packageRoot();
 const nodes = ['n1', 'n2', 'n3'] as const;
 
+export type RingraftSetup = {
+  readonly brokers: number;
+  readonly tunesBrokers: boolean;
+  readonly natsServer: ServerProgram | undefined;
+  /** Another build to run. The client still comes from this build. */
+  readonly other: OtherBuild | undefined;
+};
+
 /**
  * Starts nodes as `kvctl up` does, with the same memory settings. `kvctl up` also tunes nats-server to leave the
- * cores to the nodes. That is omitted here, because the other systems' servers are not tuned either.
+ * cores to the nodes. That is omitted by default, because the other systems' servers are not tuned either.
  */
-const portsFor = (other: OtherBuild | undefined) => ({
+const portsFor = ({ other, tunesBrokers }: RingraftSetup) => ({
   ...systemPorts,
   processes: {
     ...systemPorts.processes,
@@ -53,6 +65,7 @@ const portsFor = (other: OtherBuild | undefined) => ({
           ...allocatorSettings,
           ...smallNodeSettings,
           ...environmentAsShipped(process.env),
+          ...(tunesBrokers && brokerSettings(availableParallelism())),
           ...(other && rocksdbEnvironment()),
         },
       ),
@@ -91,14 +104,17 @@ const clients = {
   ordered: { title: 'Ringraft, ordered bucket', client: 'that of JetStream' },
   'before-plain': { title: 'Other build, plain requests', client: plainClient },
   before: { title: 'Other build, direct client', client: 'the direct client of this build' },
+  'before-ordered': { title: 'Other build, ordered bucket', client: 'that of JetStream' },
+  'no-leaf-plain': { title: 'Without leaf links, plain requests', client: plainClient },
+  'no-leaf-ordered': { title: 'Without leaf links, ordered bucket', client: 'that of JetStream' },
 } as const;
 
 /** Writes what `kvctl init --secure` writes, with one application that may use the bucket. */
 async function secure(directory: string, config: object): Promise<string> {
   const secureDirectory = join(directory, 'secure');
-  const [port = 0] = await freePorts(1);
+  const [port = 0, leafPort = 0] = await freePorts(2);
   const applications = parseApplications([`${applicationName}:${bucketName}`]);
-  const state = { cluster: clusterName, subjectPrefix: 'kv', hosts: [], port, applications };
+  const state = { cluster: clusterName, subjectPrefix: 'kv', hosts: [], port, leafPort, applications };
   await createSecureDirectory(secureDirectory, state, config, { nowMs: Date.now(), force: false });
   return secureDirectory;
 }
@@ -109,43 +125,43 @@ export class RingraftPeer implements Peer {
   readonly client: string;
   private readonly brokers: number;
   private state: LocalState | undefined;
-  private isOnLevelDb = false;
+  private readonly remarks = new Set<string>();
   private directory: string | undefined;
   private starting: Promise<unknown> = Promise.resolve();
 
   constructor(
     readonly name: keyof typeof clients,
-    brokers: number,
-    private readonly natsServer: ServerProgram | undefined,
-    /** Another build to run. The client still comes from this build. */
-    private readonly other?: OtherBuild,
+    protected readonly setup: RingraftSetup,
   ) {
+    const { brokers, natsServer, tunesBrokers } = setup;
     ({ title: this.title, client: this.client } = clients[name]);
     // A secured local cluster has one nats-server.
     this.brokers = name === 'application' ? 1 : brokers;
     const version = natsServer?.version ?? '';
     const shared =
       this.brokers === 1 ? `one nats-server ${version}` : `a cluster of ${brokers} nats-servers ${version}`;
-    this.deployment = `three kvd processes, started as \`kvctl up\` does, and ${shared}; a write is acknowledged when a majority has synced it to disk`;
+    const tuning = tunesBrokers ? ` with GOMAXPROCS=${brokerSettings(availableParallelism()).GOMAXPROCS}` : '';
+    this.deployment = `three kvd processes, started as \`kvctl up\` does, and ${shared}${tuning}; a write is acknowledged when a majority has synced it to disk`;
   }
 
   missing(): string | undefined {
-    return this.natsServer === undefined ? 'nats-server is not installed' : undefined;
+    return this.setup.natsServer === undefined ? 'nats-server is not installed' : undefined;
   }
 
   version(): string {
-    if (this.other !== undefined) return `${this.other.version}${commitOf(join(dirname(this.other.kvd), '..', '..'))}`;
+    const { other } = this.setup;
+    if (other !== undefined) return `${other.version}${commitOf(join(dirname(other.kvd), '..', '..'))}`;
     const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
     return `${version}${commitOf(root)}`;
   }
 
   lacks(workload: Workload): string | undefined {
     if (this.name !== 'ringraft' && this.name !== 'before') return lackOfSingleKeys(workload);
-    return this.other === undefined ? undefined : lackOf(this.other, workload);
+    return this.setup.other === undefined ? undefined : lackOf(this.setup.other, workload);
   }
 
   remark(): string | undefined {
-    return this.isOnLevelDb ? 'runs on LevelDB, not RocksDB' : undefined;
+    return [...this.remarks].join('; ') || undefined;
   }
 
   /** The part of the cluster's configuration that concerns its bucket. */
@@ -154,31 +170,46 @@ export class RingraftPeer implements Peer {
   }
 
   async start({ directory, shards }: StartRequest): Promise<Target> {
+    const { other } = this.setup;
+    const isSecured = this.name === 'application';
+    const hasLeafLinks = hasOrderedBuckets(other) && !(this.name in noLeafPeers);
     const config = {
       cluster: clusterName,
       shards,
       replication: 3,
       nodes: nodes.map((id, at) => ({ id, zone: `z${at + 1}` })),
+      // `kvctl up` writes these for a new cluster.
+      ...(!isSecured && hasOrderedBuckets(other) && { jetstreamDefault: true, jetstreamManagesBuckets: true }),
       ...this.buckets,
     };
-    const secureDirectory = this.name === 'application' ? await secure(directory, config) : undefined;
+    const secureDirectory = isSecured ? await secure(directory, config) : undefined;
     const configPath = join(secureDirectory ?? directory, secureDirectory ? fileNames.nodes : 'compare.config.json');
     if (secureDirectory === undefined) writeFileSync(configPath, `${JSON.stringify(config)}\n`);
     this.directory = directory;
     const starting = startLocalCluster(
-      { configPath, secureDirectory, stateDirectory: directory, port: 0, fresh: true, brokers: this.brokers },
-      { ...process.env, NATS_SERVER: this.natsServer?.path },
-      portsFor(this.other),
+      {
+        configPath,
+        secureDirectory,
+        stateDirectory: directory,
+        port: 0,
+        fresh: true,
+        brokers: this.brokers,
+        hasLeafLinks,
+      },
+      { ...process.env, NATS_SERVER: this.setup.natsServer?.path },
+      portsFor(this.setup),
     );
     this.starting = starting.catch(() => {});
     const state = await starting;
     this.state = state;
     const { cluster } = state;
-    const statuses = await untilReady(directory, state, (now, timeoutMs) =>
-      connect({ config: localConfig(now), servers: serversOf(now), cluster, timeoutMs }),
-    );
+    const connectTo: Connect = (now, timeoutMs) =>
+      connect({ config: localConfig(now), servers: serversOf(now), cluster, timeoutMs });
+    const statuses = await untilReady(directory, state, connectTo);
     // Release 0.1 does not report its engine, and has no fallback.
-    this.isOnLevelDb = statuses.some(({ engine }) => engine === 'classic-level');
+    if (statuses.some(({ engine }) => engine === 'classic-level')) this.remarks.add('runs on LevelDB, not RocksDB');
+    if (other === undefined && hasLeafLinks && !(await untilOneReceiver(state, connectTo)))
+      this.remarks.add('in at least one repeat, several nodes received requests');
     const configFile = secureDirectory && join(secureDirectory, configFileOf(applicationUser(applicationName)));
     return { peer: this.name, servers: serversOf(state), ...(configFile && { configFile }) };
   }

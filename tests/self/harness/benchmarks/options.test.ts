@@ -105,8 +105,23 @@ test('the ordered bucket and nats.js are measured only on request', (t) => {
   });
 });
 
+test('peers have counterparts in another build and without leaf links, and can be limited to some workloads', (t) => {
+  const { peers, workloadsByPeer } = flags(
+    '--peers',
+    'plain,ordered:put@1+get@1',
+    '--without-leaf',
+    '--before',
+    'kvd.js',
+  );
+  t.deepEqual(peers.slice(3), ['no-leaf-plain', 'no-leaf-ordered', 'before-plain', 'before', 'before-ordered']);
+  t.deepEqual([...workloadsByPeer], [['ordered', ['put@1', 'get@1']]]);
+});
+
 test('invalid options are rejected', (t) => {
   const refused: readonly [string[], RegExp][] = [
+    [['--only', 'get', '--peers', 'etcd:put@1'], /"put@1" is not a selected workload/],
+    [['--peers', 'ringraft:put@1'], /runs every workload/],
+    [['--peers', 'etcd', '--without-leaf'], /needs one of the peers/],
     [['--only', 'puts'], /no workload puts/],
     [['--only', 'put@0'], /put@0/],
     [['--only', 'put@99999'], /put@99999/],

@@ -90,6 +90,22 @@ test("ratios are Ringraft's result divided by the other system's", (t) => {
   t.deepEqual(single?.ratios, {});
 });
 
+test('beside another build, each client is compared with the same client there', (t) => {
+  const book = new ResultBook();
+  const rates = { plain: 300, 'no-leaf-plain': 150, ringraft: 900, before: 1000, 'before-plain': 100, etcd: 200 };
+  const names = Object.keys(rates) as (keyof typeof rates)[];
+  for (const name of names) book.add('put@1', name, repeat(rates[name]), undefined);
+  const systems = names.map((name) => ({ name, title: name, version: '1', deployment: '', client: '' }));
+  const text = tablesOf(
+    book.comparison({ ...comparison().meta, systems }, workloads),
+    colorsFor(process.stdout, { NO_COLOR: '1' }),
+  );
+  t.regex(
+    text.replaceAll(/ +/g, ' '),
+    /ETCD\nplain put@1 3.00 1.50\nno-leaf-plain put@1 1.50 0.75\nringraft put@1 0.90 4.50\n\n/,
+  );
+});
+
 test('a workload without a result has a note, or is left out', (t) => {
   t.deepEqual(
     comparison().workloads.map(({ workload, notes }) => [workload, notes]),

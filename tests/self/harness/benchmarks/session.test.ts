@@ -102,7 +102,10 @@ test('a system that fails to start is retried once, in an empty directory', (t) 
       directory,
       keep: false,
     };
-    await new Session({ ...options, say: (text) => said.push(text) }, new ResultBook()).run();
+    await new Session(
+      { ...options, workloadsByPeer: new Map(), say: (text) => said.push(text) },
+      new ResultBook(),
+    ).run();
     t.deepEqual(doings, ['start with 0 files', 'stop', 'start with 0 files', 'stop']);
     t.deepEqual(said, ['Other: starting (1 of 1)', 'Other: failure 1; starting once more', 'Other: failure 3']);
   }));

@@ -62,10 +62,10 @@ export class MeasuredCluster {
   }
 
   /** Starts a node that is in no configuration. */
-  join(id: string, zone: string): StartedNode {
+  join(id: string, zone: string, extra: readonly string[] = []): StartedNode {
     this.cluster.joins(id, zone);
     this.ids = [...this.ids, id];
-    return this.start(id);
+    return this.start(id, extra);
   }
 
   /** The node is gone for good. */
@@ -122,8 +122,8 @@ export class MeasuredCluster {
   }
 
   /** Starts every node and connects as soon as one responds. */
-  async startAll(timeoutMs: number): Promise<RingraftClient> {
-    for (const id of this.nodeIds) this.start(id);
+  async startAll(timeoutMs: number, extra: readonly string[] = []): Promise<RingraftClient> {
+    for (const id of this.nodeIds) this.start(id, extra);
     return await this.until('a node answers', () => this.cluster.client(timeoutMs), 50);
   }
 

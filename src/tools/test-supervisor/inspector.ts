@@ -22,7 +22,7 @@ import type { ShardChoice } from './messages.js';
 
 const requestTimeoutMs = 1000;
 
-function shardIn(map: ClusterMap, choice: ShardChoice | undefined): ClusterMap['shards'][number] {
+export function shardIn(map: ClusterMap, choice: ShardChoice | undefined): ClusterMap['shards'][number] {
   if (choice === undefined) return map.shards[0] as ClusterMap['shards'][number];
   if ('shard' in choice) {
     const shard = allShards(map).find(({ id }) => id === choice.shard);

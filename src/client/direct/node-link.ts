@@ -7,6 +7,7 @@
  */
 import type { NodeId } from '../../base/index.js';
 import { LatencyEstimate } from './latency-estimate.js';
+import { Slots } from './slots.js';
 
 const probeEpoch = 'probe';
 /** How long a node is avoided after it left a request unanswered, if there are other nodes. */
@@ -17,6 +18,8 @@ const usualMs = 60;
 const jumpMs = 1000;
 /** The weight of a new sample in `answerMs`. */
 const answerWeight = 1 / 16;
+/** More than a node's own API runs at a time, and far fewer than a node queues. */
+const maxPageRequests = 96;
 
 /** `Queued` is the type of the operations in `outgoing`. Code that does not read them can omit it. */
 export class NodeLink<Queued = unknown> {
@@ -34,6 +37,8 @@ export class NodeLink<Queued = unknown> {
   answerMs = 0;
   /** The latency of reads at level `one`, which the node answers on its own. */
   readonly readTime = new LatencyEstimate();
+  /** For the page requests of scans, finds and counts. */
+  readonly pageSlots = new Slots(maxPageRequests);
   /**
    * The offset of the node's wall clock from this client's monotonic clock; undefined until the node reports its time.
    */

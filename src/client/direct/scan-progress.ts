@@ -86,7 +86,7 @@ export class PageWait {
     this.expected = progress.silences;
   }
 
-  private get leftMs(): number {
+  get leftMs(): number {
     const silentMs = this.progress.clock.nowMs() - this.progress.silentSince(this.beganMs);
     return Math.min(this.limitMs + this.sleptMs - silentMs, this.progress.leftMs);
   }

@@ -328,6 +328,22 @@ class PageAttempt {
    * Returns the page, or undefined if the request should be retried here or elsewhere. Throws errors that are final.
    */
   async ask(link: NodeLink): Promise<ScanPage | undefined> {
+    const { clock, query } = this.context;
+    // A look-up of unique values is part of a write, and does not wait behind scans.
+    if ((query?.entries?.length ?? 0) > 0) return this.send(link);
+    const { pageSlots } = link;
+    const leader = this.routes[0]?.leader;
+    if (!pageSlots.tryTake() && !(await pageSlots.wait(clock, this.wait.leftMs))) return undefined;
+    try {
+      // During the wait, the scan may have ended, or another node may have become the leader.
+      const hasMoved = leader === link && this.routes[0]?.leader !== link;
+      return hasMoved || this.context.progress.leftMs <= 0 ? undefined : await this.send(link);
+    } finally {
+      pageSlots.release();
+    }
+  }
+
+  private async send(link: NodeLink): Promise<ScanPage | undefined> {
     const { inbox, clock, cluster, progress } = this.context;
     const requestMs = this.wait.requestMs;
     const sentMs = clock.nowMs();

@@ -75,9 +75,9 @@ export class Requester {
 
   /**
    * Rejects with a `JetStreamApiError` for an error from the store, and with the NATS client's own errors otherwise.
-   * `waitMs` limits the wait without sending a timeout header.
+   * `waitMs` limits the wait without sending a timeout header. `keep` gets the header object of the response.
    */
-  async ask(question: ApiRequest, waitMs = question.timeoutMs): Promise<Answer> {
+  async ask(question: ApiRequest, waitMs = question.timeoutMs, keep = this.keepSpare): Promise<Answer> {
     const { operation, bucket, key, payload = '', options = {}, timeoutMs, lateMs = 0, node } = question;
     // The request id and the timeout are headers only if the key is in the subject. In a body they are fields.
     const isWrite = writes.includes(operation);
@@ -102,7 +102,7 @@ export class Requester {
     const message = await (waitsForChanges(question)
       ? send(timeout)
       : this.resender.send(send, timeout, isRepeatable, timeoutFactors[operation]));
-    const answer = { data: message.data, headers: this.taken(message.headers) };
+    const answer = { data: message.data, headers: this.taken(message.headers, keep) };
     if (!answer.headers.has(errorHeaders.errorCode)) return answer;
     const { error } = JSON.parse(textOf(answer.data)) as { readonly error: { readonly code?: unknown } };
     // If a write was sent several times, another copy may have taken effect. Only a CONFLICT is certain to be the
@@ -131,10 +131,14 @@ export class Requester {
     throw refused(`bucket ${bucket} is leaderless: its values have no revision. The client of ringraft serves it`);
   }
 
-  private taken(headers: NatsHeaders | undefined): ReadonlyMap<string, string> {
+  private readonly keepSpare = (headers: NatsHeaders): void => {
+    if (this.spareHeaders.length < maxSpareHeaders) this.spareHeaders.push(headers);
+  };
+
+  private taken(headers: NatsHeaders | undefined, keep: (headers: NatsHeaders) => void): ReadonlyMap<string, string> {
     if (headers === undefined) return new Map();
     const found = new Map(headers.keys().map((name) => [name, headers.get(name)]));
-    if (this.spareHeaders.length < maxSpareHeaders) this.spareHeaders.push(headers);
+    keep(headers);
     return found;
   }
 
@@ -142,8 +146,12 @@ export class Requester {
     given: readonly [string, unknown][],
     { bucket, key, timeoutMs }: ApiRequest,
   ): Promise<NatsHeaders> {
-    if (this.spareHeaders.length === 0) await this.ask({ operation: 'exists', bucket, key: oneKeyOf(key) }, timeoutMs);
-    const headers = this.spareHeaders.pop();
+    let headers = this.spareHeaders.pop();
+    if (headers === undefined) {
+      await this.ask({ operation: 'exists', bucket, key: oneKeyOf(key) }, timeoutMs, (received) => {
+        headers = received;
+      });
+    }
     if (headers === undefined) throw refused(`an answer came without headers: does a stream have ${this.prefix}.>?`);
     for (const name of headers.keys()) headers.delete(name);
     for (const [name, value] of given) headers.set(name, String(value));

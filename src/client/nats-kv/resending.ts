@@ -18,9 +18,14 @@ const maxCopies = 20;
  * minutes by default.
  */
 const doubtMs = 400_000;
+/** Beyond this many unanswered requests, silence is more likely a node's queue than a loss, and copies would lengthen it. */
+const maxUnqueuedRequests = 256;
+/** The time allowed for each further request ahead. */
+const queuedRequestMs = 2;
 
 export class Resender {
   private doubtUntilMs = Number.NEGATIVE_INFINITY;
+  private unanswered = 0;
 
   constructor(
     private readonly clock: Clock,
@@ -45,6 +50,7 @@ export class Resender {
   ): Promise<T> {
     const { clock } = this;
     const deadlineMs = clock.nowMs() + timeoutMs;
+    const queuedMs = queuedRequestMs * Math.max(0, this.unanswered++ - maxUnqueuedRequests);
     let timer: Timer | undefined;
     const response = new Promise<T>((resolve, reject) => {
       const onSilence = (copies: number): void => {
@@ -55,8 +61,11 @@ export class Resender {
         timer = clock.after(timeoutFactor * copyIntervalMs, () => onSilence(copies + 1));
       };
       send(timeoutMs).then(resolve, reject);
-      timer = clock.after(timeoutFactor * silenceMs, () => onSilence(1));
+      timer = clock.after(timeoutFactor * (silenceMs + queuedMs), () => onSilence(1));
     });
-    return response.finally(() => timer?.cancel());
+    return response.finally(() => {
+      this.unanswered--;
+      timer?.cancel();
+    });
   }
 }

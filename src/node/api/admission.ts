@@ -11,6 +11,7 @@
  */
 import { type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
+import { AdmissionWindow } from './admission-window.js';
 import { FairQueue } from './fair-queue.js';
 import { maxTimeoutMs } from './options.js';
 import { OverloadDetector, targetWaitMs } from './overload-detector.js';
@@ -54,8 +55,6 @@ export const expiredInQueue = new RingraftError(
 );
 
 const tickMs = 100;
-/** The window shrinks while even the quickest request takes longer, since its requests then only wait for each other. */
-const maxQuickMs = 400;
 const maxOverloadWaitMs = 2 * targetWaitMs;
 /** A stopping node then refuses what still waits. Its supervisor would soon kill it, and those requests would vanish. */
 const maxStoppingMs = 8000;
@@ -102,17 +101,13 @@ const flowOf = ({ isOrdered }: RequestHandler, { replyTo }: BusMessage): string 
 
 export class Admission {
   private readonly queue = new FairQueue<QueuedRequest<Ticket>>();
-  private readonly window: Pool = { load: 0 };
+  private readonly window: AdmissionWindow;
   private readonly reserve: Pool = { load: 0 };
-  private readonly minWindowSize: number;
-  private windowSize: number;
   private bytes = 0;
   private detector = new OverloadDetector();
   private timer: Timer | undefined;
   private ticks = 0;
   private isStartDeferred = false;
-  /** The shortest time in progress of the requests that have ended since the last tick. */
-  private quickestMs: number | undefined;
   /** No waiting request expires before this time. */
   private nextExpiryMs = Number.POSITIVE_INFINITY;
   private refused = 0;
@@ -127,8 +122,8 @@ export class Admission {
     private readonly limits: AdmissionLimits,
     private readonly budget: QueueBudget,
   ) {
-    this.minWindowSize = Math.min(limits.minRequests ?? limits.maxRequests, limits.maxRequests);
-    this.windowSize = this.minWindowSize;
+    const { maxRequests, minRequests = maxRequests } = limits;
+    this.window = new AdmissionWindow(Math.min(minRequests, maxRequests), maxRequests);
     this.errors = {
       full: new RingraftError('BUSY', `too many ${name} are waiting on this node; send fewer at once`),
       overloaded: new RingraftError('BUSY', `${name} arrive faster than this node completes them; retry later`),
@@ -149,7 +144,7 @@ export class Admission {
   submit(handler: RequestHandler, message: BusMessage): void {
     const bytes = message.payload.length;
     const { queue } = this;
-    if (queue.length === 0 && this.window.load < this.windowSize && this.fits(bytes)) {
+    if (queue.length === 0 && this.window.load < this.window.size && this.fits(bytes)) {
       handler.start(message, this.enter(this.window, bytes, undefined), 0);
       return;
     }
@@ -167,8 +162,10 @@ export class Admission {
   /** A passing request leaves the bytes that the next waiting one needs, which could otherwise wait forever. */
   private mayPass(bytes: number): boolean {
     const next = this.queue.peek();
-    if (next === undefined || this.reserve.load + 1 > this.minWindowSize / 4) return false;
-    return bytes === 0 || this.fits(bytes + next.payloadBytes);
+    const { size, minSize } = this.window;
+    // The request that begins a backlog is most likely part of a burst, which must not use up the reserve.
+    if ((next === undefined && size === minSize) || this.reserve.load + 1 > minSize / 4) return false;
+    return bytes === 0 || this.fits(bytes + (next?.payloadBytes ?? 0));
   }
 
   private enter(pool: Pool, bytes: number, dequeuedMs: number | undefined): Ticket {
@@ -198,7 +195,7 @@ export class Admission {
   /** Under overload, a flow may hold its share of the requests that start within the target wait. */
   private wouldWaitTooLong(ahead: number): boolean {
     const { isOverloaded, drainRate } = this.detector;
-    return isOverloaded && (ahead + 1) * this.queue.flowCount > Math.max(drainRate, this.minWindowSize / 4);
+    return isOverloaded && (ahead + 1) * this.queue.flowCount > Math.max(drainRate, this.window.minSize / 4);
   }
 
   private refuse(handler: RequestHandler, message: BusMessage, error: RingraftError, waitedMs: number): void {
@@ -215,14 +212,11 @@ export class Admission {
     pool.load -= weight;
     this.bytes -= bytes;
     if (this.queue.length === 0) {
-      if (this.window.load === 0) this.windowSize = this.minWindowSize;
+      if (this.window.load === 0) this.window.reset();
       return;
     }
     if (pool === this.window) this.detector.interval.completedWeight += weight;
-    if (dequeuedMs !== undefined) {
-      const tookMs = this.clock.nowMs() - dequeuedMs;
-      this.quickestMs = Math.min(tookMs, this.quickestMs ?? tookMs);
-    }
+    if (dequeuedMs !== undefined) this.window.noteDuration(this.clock.nowMs() - dequeuedMs);
     this.startSoon();
   }
 
@@ -235,7 +229,7 @@ export class Admission {
 
   private readonly startWaiting = (): void => {
     this.isStartDeferred = false;
-    for (let left = this.minWindowSize; this.window.load < this.windowSize; left--) {
+    for (let left = this.window.minSize; this.window.load < this.window.size; left--) {
       const request = this.queue.peek();
       if (request === undefined || !this.fits(request.payloadBytes)) break;
       if (left === 0) {
@@ -249,7 +243,6 @@ export class Admission {
     this.timer?.cancel();
     this.timer = undefined;
     this.ticks = 0;
-    this.quickestMs = undefined;
     this.detector = new OverloadDetector();
   };
 
@@ -278,7 +271,7 @@ export class Admission {
     const usualWaitMs = this.detector.isOverloaded ? maxOverloadWaitMs : maxTimeoutMs;
     const maxWaitMs = nowMs - this.budget.stoppingSinceMs >= maxStoppingMs ? 0 : usualWaitMs;
     if (longestWaitMs > maxWaitMs || nowMs >= this.nextExpiryMs) this.shed(nowMs, maxWaitMs);
-    if (this.queue.length > 0) this.resizeWindow();
+    if (this.queue.length > 0) this.window.resize();
     this.startSoon();
   };
 
@@ -290,16 +283,5 @@ export class Admission {
     }, maxRefusalsPerTick);
     this.nextExpiryMs = late.length === maxRefusalsPerTick ? nowMs : nextExpiryMs;
     for (const request of late) this.dispatch(request, this.errors.overloaded);
-  }
-
-  /**
-   * A small window keeps the requests of a slow node within their timeouts. A large one is needed while requests wait
-   * for a distant region, or for a shard that is down.
-   */
-  private resizeWindow(): void {
-    const { quickestMs = 0, minWindowSize, windowSize } = this;
-    this.quickestMs = undefined;
-    const size = quickestMs > maxQuickMs ? windowSize / 2 : windowSize + minWindowSize / 8;
-    this.windowSize = Math.max(minWindowSize, Math.min(this.limits.maxRequests, Math.ceil(size)));
   }
 }

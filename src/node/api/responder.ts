@@ -37,7 +37,7 @@ export class Responder {
   /** A late renewal ends its lease, so renewals wait behind no other request. */
   readonly renewals: Admission;
   readonly transactions: Admission;
-  /** For the JetStream requests that describe or manage streams and consumers. */
+  /** For the JetStream requests that describe or manage streams and consumers, and gets by sequence. */
   readonly streamCalls: Admission;
   readonly queued: QueueBudget;
   readonly lostWrites: LostWrites;

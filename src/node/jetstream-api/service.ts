@@ -26,7 +26,7 @@ import { WriteOrder } from './ordering/write-order.js';
 import { type ElectionParts, ReceiverElection, receiveOnEveryNode } from './receiver/election.js';
 import type { WriteSink } from './receiver/intake.js';
 import { WriteSubjects } from './receiver/write-subjects.js';
-import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isGet, isPull, isRead } from './requests.js';
+import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isKeyGet, isPull, isRead } from './requests.js';
 import { streamOf } from './streams.js';
 
 export type JetStreamOptions = {
@@ -173,7 +173,7 @@ export class JetStreamService implements JetStreamApi {
     else if (isFlow && this.flowInFlight < maxInFlightForFlow) {
       this.flowInFlight++;
       this.begin(asking, asked, message, { leave: () => this.flowInFlight-- });
-    } else (isGet(asked) ? admission : streamCalls).submit(reads, message);
+    } else (isKeyGet(asked, message) ? admission : streamCalls).submit(reads, message);
   }
 
   private begin(asking: HandlerParts, asked: string, message: BusMessage, ticket: Pick<Ticket, 'leave'>): void {

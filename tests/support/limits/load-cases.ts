@@ -20,11 +20,28 @@ async function appendAll(p: Probe, count: number, value: Buffer): Promise<void> 
 
 export const loadCases: LimitCases = {
   'API requests in progress': {
-    run: (p) => p.floodWithPuts(5 * p.stated(1024), Buffer.from('v'), /^1024 requests are under way/),
+    async run(p) {
+      const puts = times(
+        2 * p.stated(3072),
+        (at): Request => [p.subject('put', `${at}`), 'v', { 'Kv-Timeout': `${hangTimeoutMs}` }],
+      );
+      const responses = await Promise.all(await p.node.sendTogether(puts));
+      p.t.same(responses.flatMap(({ error }) => error ?? []).slice(0, 3), [], 'none is refused');
+      p.t.equal((await p.keys()).length, puts.length);
+    },
   },
   'bytes of API requests in progress': {
-    run: (p) => p.floodWithPuts(100, largeValue, /^requests of \d+ bytes are under way/),
+    file: 'tests/unit/node/api/admission.test.ts',
+    title: 'bodies in flight are bounded in bytes',
   },
+  'queued API requests': {
+    run: (p) => p.floodWithPuts(120, largeValue, /^too many requests are waiting/),
+  },
+  'wait in the queue': {
+    file: 'tests/unit/node/api/bursts.test.ts',
+    title: 'a request whose timeout passes in the queue',
+  },
+  'wait under overload': { file: 'tests/unit/node/api/admission-queue.test.ts', title: 'under lasting overload' },
   'waiting watches': {
     async run(p) {
       const { since } = await p.json<{ since: string }>(p.subject('watch'));
@@ -46,7 +63,7 @@ export const loadCases: LimitCases = {
         if (watchers.length % 500 === 0) await p.node.ask(p.subject('get', 'k'));
       }
       await until('a watch is refused', () => refusals.length > 0);
-      p.checkRefusal(refusals[0], 'BUSY', /^20000 requests are under way/);
+      p.checkRefusal(refusals[0], 'BUSY', /^too many watches are waiting/);
       await p.done(p.subject('put', 'k'), 'v', { 'Kv-Timeout': `${hangTimeoutMs}` });
       p.t.equal((await Promise.all(watchers)).filter(Boolean).length, count, 'all others hear of the next write');
     },

@@ -31,29 +31,23 @@ async function putNumbered({ node, bucket }: Probe, count: number): Promise<void
   for (let at = 0; at < count; at += 1000) await node.client.putMany(bucket, pairs.slice(at, at + 1000));
 }
 
-async function flood(p: Probe, count: number, request: Request, message: RegExp): Promise<void> {
-  await putNumbered(p, 1000);
+async function flood(p: Probe, count: number, request: Request): Promise<void> {
+  await putNumbered(p, 20);
   const get: Request = [p.subject('get', 'k1'), '', { 'Kv-Timeout': `${hangTimeoutMs}` }];
   const responses = await p.node.sendTogether([...times(count, () => request), get]);
   const answered = await Promise.all(responses);
   p.t.equal(answered.pop()?.body.toString(), '{"n":1}', 'a point read behind them is served');
-  p.checkBusy(answered, message);
+  p.t.same(answered.flatMap(({ error }) => error ?? []).slice(0, 3), [], 'none is refused');
 }
 
 const snapshotTests = 'tests/simulation/snapshot-scans.test.ts';
 
 export const scanCases: LimitCases = {
   'API scans and finds': {
-    run: (p) =>
-      flood(
-        p,
-        4 * p.stated(512),
-        [p.subject('scan'), { limit: 10, timeoutMs: hangTimeoutMs }],
-        /^too many scans are waiting/,
-      ),
+    run: (p) => flood(p, 10 * p.stated(64), [p.subject('scan'), { limit: 10, timeoutMs: hangTimeoutMs }]),
   },
   'API counts and ranks': {
-    run: (p) => flood(p, 4 * p.stated(512), [p.subject('count')], /^too many counts are waiting/),
+    run: (p) => flood(p, 150 * p.stated(4), [p.subject('count')]),
   },
   'time of an API scan or find': {
     file: 'tests/unit/node/api/range-reads.test.ts',

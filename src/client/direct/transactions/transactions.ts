@@ -27,6 +27,7 @@ import { type LevelWait, lacksLevel } from '../feature-gates.js';
 import { identityOf, readOperation } from '../operation-builder.js';
 import { contentionBackoff } from '../retry-policy.js';
 import type { RoutingTable } from '../routing-table.js';
+import { Slots } from '../slots.js';
 import { isUnlookedForIn } from '../unique/writes.js';
 import type { BoundSteps } from './bound-steps.js';
 import { assuming, type FailedCondition, failedConditions } from './conditions.js';
@@ -70,8 +71,12 @@ type Attempt = {
 };
 
 const scopeWaitMs = 500;
+/** With many more, the decision of a transaction waits behind the first steps of the others until its locks expire. */
+const maxRunning = 1536;
 
 export class Transactions {
+  private readonly slots = new Slots(maxRunning);
+
   constructor(private readonly parts: TransactionsParts) {}
 
   async run(
@@ -101,11 +106,14 @@ export class Transactions {
       ...(hasScope && { scope: scopeText(scopeOfKeys(namedKeys(request, bucket))) }),
       ...(allowed && { allowed }),
     };
+    const leftMs = this.slots.tryTake() ? timeoutMs : await this.waitForSlot(timeoutMs);
     const attempt = async (buckets: FoundBuckets): Promise<TransactionResult> => {
       for (const one of buckets.values()) this.parts.buckets.checkHistory(one);
       const bucketOf: BucketOf = (name = bucket) => buckets.get(name) as MapBucket;
       return resultOf(
-        await this.runIn(bucketOf, request, { requestId, timeoutMs, maxJsonBytes, scoped }).catch(deadline.rethrow),
+        await this.runIn(bucketOf, request, { requestId, timeoutMs: leftMs, maxJsonBytes, scoped }).catch(
+          deadline.rethrow,
+        ),
         request,
         bucket,
       );
@@ -114,8 +122,21 @@ export class Transactions {
       return await attempt(found);
     } catch (error) {
       if (!isGone(error) || !(await this.isAnyMadeAgain(found))) throw error;
-      return attempt(await this.findBuckets(bucket, request));
+      return await attempt(await this.findBuckets(bucket, request));
+    } finally {
+      this.slots.release();
     }
+  }
+
+  /** Resolves with what is left of the timeout. */
+  private async waitForSlot(timeoutMs: number): Promise<number> {
+    const { clock } = this.parts;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    if (await this.slots.wait(clock, timeoutMs)) return Math.max(1, deadlineMs - clock.nowMs());
+    throw new RingraftError(
+      'TIMEOUT',
+      `the transaction waited behind others of this client for ${timeoutMs} ms; raise its timeout`,
+    );
   }
 
   private async isAnyMadeAgain(found: FoundBuckets): Promise<boolean> {

@@ -50,3 +50,22 @@ test('a lost read is repeated, and later writes are repeated under one request i
   const error = await t.throwsAsync(ask('put', 'busy'));
   t.is((error.cause as RingraftError).happened, 'unknown');
 });
+
+test('requests with headers succeed when many responses arrive together', async (t) => {
+  const connection: NatsConnection = {
+    request: async () => ({ data: Buffer.alloc(0), headers: headersOf(new Map()) }),
+  };
+  const requester = new Requester(connection, 'kv');
+  const put = () => requester.ask({ operation: 'put', bucket: 'b', key: 'k', timeoutMs: 1000 });
+  await t.notThrowsAsync(Promise.all(Array.from({ length: 100 }, put)));
+});
+
+test('requests that wait behind a burst of their own connection are not repeated', async (t) => {
+  const clock = new VirtualClock();
+  const resender = new Resender(clock, seededRandom(1));
+  let sent = 0;
+  // The node answers 500 requests every 300 ms.
+  const send = () => new Promise<void>((resolve) => clock.after(300 * Math.ceil(++sent / 500), resolve));
+  await clock.until(Promise.all(Array.from({ length: 1500 }, () => resender.send(send, 60_000, true))));
+  t.is(sent, 1500);
+});

@@ -1,0 +1,127 @@
+/**
+ * Goal: admission serves a burst in order however long it takes, bounds the wait under overload, and keeps one client's
+ * requests from starving another's.
+ * Method: `Admission` alone on a virtual clock, in front of a model of a node that completes requests at a fixed rate.
+ */
+import test from '#ava';
+import {
+  Admission,
+  defaultMaxQueuedBytes,
+  QueueBudget,
+  type RequestHandler,
+  type Ticket,
+  usualLimits,
+} from '../../../../src/node/api/admission.js';
+import type { BusMessage } from '../../../../src/protocol/transport/index.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+const stepMs = 100;
+const payload = Buffer.from([0, 0x80, 0xff]);
+
+/** Requests with the subject `down` take no capacity, and end after the default timeout. */
+function modelNode(perSecond: number, maxQueuedBytes = defaultMaxQueuedBytes) {
+  const clock = new VirtualClock();
+  const budget = new QueueBudget(maxQueuedBytes);
+  const admission = new Admission(clock, 'requests', usualLimits, budget);
+  const running: Ticket[] = [];
+  const started: { message: BusMessage; waitedMs: number }[] = [];
+  const refused: { code: string; waitedMs: number }[] = [];
+  const handler: RequestHandler = {
+    start(message, ticket, waitedMs) {
+      started.push({ message, waitedMs });
+      if (message.subject === 'down') clock.after(5000, () => ticket.leave());
+      else running.push(ticket);
+    },
+    refuse: (_message, { code }, waitedMs) => refused.push({ code, waitedMs }),
+  };
+  let sent = 0;
+  const send = (count: number, { client = 'a', subject = 'up', isOrdered = false } = {}): void => {
+    const chosen = { ...handler, isOrdered };
+    for (const end = sent + count; sent < end; sent++) {
+      const message = { subject, payload, replyTo: `${client}.${sent}`, headers: undefined, noResponders: false, sent };
+      admission.submit(chosen, message);
+    }
+  };
+  const run = async (seconds: number, eachStep = () => {}): Promise<void> => {
+    for (let ms = 0; ms < seconds * 1000; ms += stepMs) {
+      eachStep();
+      for (const ticket of running.splice(0, (perSecond * stepMs) / 1000)) ticket.leave();
+      await clock.advance(stepMs);
+    }
+  };
+  const isInOrder = (): boolean => started.every(({ message }, at) => 'sent' in message && message.sent === at);
+  return { clock, budget, admission, started, refused, send, run, isInOrder };
+}
+
+test('a slow node serves 50,000 requests that take 10 s to arrive, whole and in order', async (t) => {
+  const { clock, budget, admission, started, refused, send, run, isInOrder } = modelNode(600);
+  await run(10, () => send(500));
+  t.true(admission.load < 2 * 600, 'the window holds less than 2 s of work');
+  await run(75);
+  t.deepEqual([started.length, refused.length, isInOrder()], [50_000, 0, true]);
+  t.deepEqual(started.at(-1)?.message.payload, payload);
+  t.deepEqual([budget.requests, budget.bytes, admission.load, clock.armed], [0, 0, 0, 0]);
+});
+
+test('ordered requests keep their order across reply subjects, and other clients take turns', async (t) => {
+  for (const isOrdered of [true, false]) {
+    const { started, send, run, isInOrder } = modelNode(1000);
+    send(5000, { isOrdered });
+    send(500, { isOrdered, client: 'b' });
+    await run(6);
+    const waits = started.filter(({ message }) => message.replyTo?.startsWith('b')).map(({ waitedMs }) => waitedMs);
+    t.deepEqual([waits.length, isInOrder(), Math.max(...waits) > 1000], [500, isOrdered, isOrdered]);
+  }
+});
+
+test('under lasting overload throughput holds, waits are short, and refusals come at once', async (t) => {
+  const { clock, started, refused, send, run } = modelNode(1000);
+  await run(30, () => send(200));
+  started.length = 0;
+  refused.length = 0;
+  await run(10, () => send(200));
+  t.true(started.length >= 9500, `${started.length} started`);
+  t.true(started.every(({ waitedMs }) => waitedMs <= 2000));
+  t.true(refused.length >= 9000);
+  t.true(refused.every(({ code, waitedMs }) => code === 'BUSY' && waitedMs === 0));
+  await run(5);
+  refused.length = 0;
+  send(8000);
+  await run(9);
+  t.deepEqual([refused.length, clock.armed], [0, 0], 'a later burst is served');
+});
+
+test('a burst for a shard that is down delays no other client, and is refused within the default timeout', async (t) => {
+  const { budget, started, refused, send, run } = modelNode(1000);
+  send(10_000, { subject: 'down' });
+  await run(4.5, () => send(10, { client: 'b' }));
+  t.is(started.filter(({ message, waitedMs }) => message.subject === 'up' && waitedMs <= stepMs).length, 450);
+  t.deepEqual([budget.requests, refused.length], [0, 10_000 - usualLimits.maxRequests]);
+});
+
+test('500 requests a second for a shard that is down do not hold up the other requests of their client', async (t) => {
+  const { started, refused, send, run } = modelNode(1000);
+  await run(12, () => {
+    send(50, { subject: 'down' });
+    send(50);
+  });
+  t.is(refused.length, 0);
+  t.true(started.every(({ waitedMs }) => waitedMs <= 2 * stepMs));
+});
+
+test('a full queue refuses at once', (t) => {
+  const { budget, refused, send } = modelNode(1000, 100_000);
+  send(2000);
+  t.true(budget.bytes > 99_000 && budget.bytes <= 100_000);
+  t.is(refused.length, 2000 - 1024 - budget.requests);
+});
+
+test('a stopping node serves its queue for 8 s, and refuses the rest', async (t) => {
+  const { clock, budget, started, refused, send, run } = modelNode(100);
+  send(5000);
+  budget.stoppingSinceMs = clock.nowMs();
+  await run(7.9);
+  t.is(refused.length, 0);
+  await run(0.2);
+  t.is(started.length + refused.length, 5000);
+});

@@ -14,11 +14,12 @@ export type Asked = { readonly body: string; readonly headers: Record<string, st
 
 type ServiceFixtureOptions = FixtureOptions &
   Pick<ServiceOptions, 'limits' | 'maxQueuedBytes' | 'logger' | 'tracer'> & {
+    readonly hasMap?: boolean;
     readonly onWatch?: (question: WatchQuery) => void;
   };
 
 export async function startServiceFixture(options: ServiceFixtureOptions = {}): Promise<ServiceFixture> {
-  const { limits, maxQueuedBytes, logger, tracer, onWatch, ...fixtureOptions } = options;
+  const { limits, maxQueuedBytes, logger, tracer, hasMap, onWatch, ...fixtureOptions } = options;
   const fixture = await startFixture(fixtureOptions);
   const { bus, client, clock } = fixture;
   const identity = { prefix: 'kv', cluster: 'test', version: '1.2.3', nodeId: nodeId('n1') };
@@ -34,6 +35,7 @@ export async function startServiceFixture(options: ServiceFixtureOptions = {}): 
     },
     clock,
     tracer,
+    ...(hasMap && { map: () => fixture.cluster.map }),
     ...(limits === undefined ? {} : { limits }),
     ...(maxQueuedBytes !== undefined && { maxQueuedBytes }),
     ...(logger && { logger }),

@@ -191,7 +191,8 @@ export class Client extends AdministeredClient implements RingraftClient {
       replicas.onNewHistory();
       this.pipeline.onNewHistory();
     };
-    this.transactions = new Transactions({ ...parts, levels, buckets, timeoutMs, steps: () => this.steps });
+    const isInNode = door !== undefined;
+    this.transactions = new Transactions({ ...parts, levels, buckets, timeoutMs, isInNode, steps: () => this.steps });
     const finds = new BucketFinds({ buckets, scans, checkOpen, get: (...asked) => this.get(...asked) });
     ({ find: this.find, findCount: this.findCount, findRank: this.findRank } = finds);
     inbox.handleResults((token, message) => {

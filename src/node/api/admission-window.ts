@@ -3,11 +3,16 @@
  * A large one is needed while requests wait for a distant region, or for a shard that is down.
  */
 
-/** The window shrinks while its requests take longer on average, since they then mostly wait for each other. */
+/**
+ * As in TCP Vegas, the window shrinks while its requests take this much longer than they did at best, since they then
+ * only wait for each other. It is half of the time after which the node's own client resends them.
+ */
+const maxExtraDelayMs = 200;
 const maxMeanDurationMs = 1000;
 /** A request that took this long has probably timed out at a shard that is down, which says nothing about the node. */
 const minTimedOutMs = 4500;
 const growthFactor = 1.08;
+const shrinkFactor = 0.8;
 
 export class AdmissionWindow {
   /** The weight in progress. */
@@ -16,8 +21,8 @@ export class AdmissionWindow {
   /** The requests that have ended since the last `resize`, and the time that they were in progress. */
   private ended = 0;
   private totalDurationMs = 0;
-  /** Slow requests end rarely, so the last verdict holds until there is a new one. */
-  private isSlow = false;
+  /** The lowest mean duration during the current backlog. */
+  private baseMs = Number.POSITIVE_INFINITY;
 
   constructor(
     readonly minSize: number,
@@ -32,18 +37,29 @@ export class AdmissionWindow {
     this.totalDurationMs += durationMs;
   }
 
-  /** Called periodically while requests wait. */
-  resize(): void {
-    if (this.ended > 0) this.isSlow = this.totalDurationMs / this.ended > maxMeanDurationMs;
+  /** Called periodically while requests wait. A node whose event loop lags gains nothing from a larger window. */
+  resize(isLoopLagging: boolean): void {
+    let isSlow = false;
+    if (this.ended > 0) {
+      const meanMs = this.totalDurationMs / this.ended;
+      this.baseMs = Math.min(this.baseMs, meanMs);
+      isSlow = meanMs > Math.min(this.baseMs + maxExtraDelayMs, maxMeanDurationMs);
+    }
     this.ended = 0;
     this.totalDurationMs = 0;
-    const size = this.isSlow ? this.size / growthFactor : this.size * growthFactor;
+    const size = isSlow || isLoopLagging ? this.size * shrinkFactor : this.size * growthFactor;
     this.size = Math.max(this.minSize, Math.min(this.maxSize, Math.round(size)));
   }
 
   /** Called when no request waits or is in progress. */
   reset(): void {
     this.size = this.minSize;
-    this.isSlow = false;
+  }
+
+  /** Called when the queue has drained. The next backlog may be of another kind of request. */
+  forgetDurations(): void {
+    this.baseMs = Number.POSITIVE_INFINITY;
+    this.ended = 0;
+    this.totalDurationMs = 0;
   }
 }

@@ -55,6 +55,7 @@ export const expiredInQueue = new RingraftError(
 );
 
 const tickMs = 100;
+const maxTickLagMs = 50;
 const maxOverloadWaitMs = 2 * targetWaitMs;
 /** A stopping node then refuses what still waits. Its supervisor would soon kill it, and those requests would vanish. */
 const maxStoppingMs = 8000;
@@ -106,6 +107,7 @@ export class Admission {
   private bytes = 0;
   private detector = new OverloadDetector();
   private timer: Timer | undefined;
+  private tickDueMs = 0;
   private ticks = 0;
   private isStartDeferred = false;
   /** No waiting request expires before this time. */
@@ -189,7 +191,12 @@ export class Admission {
     this.nextExpiryMs = Math.min(this.nextExpiryMs, nowMs + timeoutMs);
     budget.requests++;
     budget.bytes += bytes;
-    this.timer ??= clock.after(tickMs, this.tick);
+    if (this.timer === undefined) this.scheduleTick(nowMs);
+  }
+
+  private scheduleTick(nowMs: number): void {
+    this.tickDueMs = nowMs + tickMs;
+    this.timer = this.clock.after(tickMs, this.tick);
   }
 
   /** Under overload, a flow may hold its share of the requests that start within the target wait. */
@@ -243,6 +250,7 @@ export class Admission {
     this.timer?.cancel();
     this.timer = undefined;
     this.ticks = 0;
+    this.window.forgetDurations();
     this.detector = new OverloadDetector();
   };
 
@@ -264,14 +272,15 @@ export class Admission {
   /** Intervals are counted in ticks, so that a pause of the whole process does not look like overload. */
   private readonly tick = (): void => {
     const nowMs = this.clock.nowMs();
-    this.timer = this.clock.after(tickMs, this.tick);
+    const isLoopLagging = nowMs - this.tickDueMs > maxTickLagMs;
+    this.scheduleTick(nowMs);
     let longestWaitMs = 0;
     for (const { arrivedMs } of this.queue.heads()) longestWaitMs = Math.max(longestWaitMs, nowMs - arrivedMs);
     if (++this.ticks % (targetWaitMs / tickMs) === 0) this.detector.endInterval(longestWaitMs);
     const usualWaitMs = this.detector.isOverloaded ? maxOverloadWaitMs : maxTimeoutMs;
     const maxWaitMs = nowMs - this.budget.stoppingSinceMs >= maxStoppingMs ? 0 : usualWaitMs;
     if (longestWaitMs > maxWaitMs || nowMs >= this.nextExpiryMs) this.shed(nowMs, maxWaitMs);
-    if (this.queue.length > 0) this.window.resize();
+    if (this.queue.length > 0) this.window.resize(isLoopLagging);
     this.startSoon();
   };
 

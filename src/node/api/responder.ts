@@ -28,6 +28,8 @@ export type ResponderOptions = {
 
 /** The first window for requests that take several round trips each. */
 const minCostlyRequests = 128;
+/** A leader reads only a few versions at a time, and drops a read that waits for half a second. */
+const maxSequenceGets = 32;
 
 const tooMuchWaits = new RingraftError('BUSY', 'too much waits to be sent from this node');
 
@@ -37,8 +39,11 @@ export class Responder {
   /** A late renewal ends its lease, so renewals wait behind no other request. */
   readonly renewals: Admission;
   readonly transactions: Admission;
-  /** For the JetStream requests that describe or manage streams and consumers, and gets by sequence. */
+  /** For the JetStream requests that describe or manage streams and consumers. */
   readonly streamCalls: Admission;
+  readonly sequenceGets: Admission;
+  /** These requests are resent after a short silence, and must stay available while Raft shards are down. */
+  readonly leaderless: Admission;
   readonly queued: QueueBudget;
   readonly lostWrites: LostWrites;
   readonly refusals = new RefusalCounts();
@@ -50,25 +55,40 @@ export class Responder {
     { prefix, clock, logger, limits = usualLimits, maxQueuedBytes = defaultMaxQueuedBytes }: ResponderOptions,
   ) {
     const smallBodies = { ...limits, maxBytes: limits.maxBytes / 16 };
-    const costly = { minRequests: minCostlyRequests };
+    const costly = { ...limits, minRequests: minCostlyRequests, maxBytes: limits.maxBytes / 2 };
     this.queued = new QueueBudget(maxQueuedBytes);
     this.admission = new Admission(clock, 'requests', limits, this.queued);
     this.renewals = new Admission(clock, 'renewals', smallBodies, this.queued);
-    this.transactions = new Admission(
+    this.transactions = new Admission(clock, 'transactions', costly, this.queued);
+    this.leaderless = new Admission(clock, 'leaderless requests', costly, this.queued);
+    this.streamCalls = new Admission(
       clock,
-      'transactions',
-      { ...limits, ...costly, maxBytes: limits.maxBytes / 2 },
+      'stream requests',
+      { ...smallBodies, minRequests: minCostlyRequests },
       this.queued,
     );
-    this.streamCalls = new Admission(clock, 'stream requests', { ...smallBodies, ...costly }, this.queued);
+    this.sequenceGets = new Admission(
+      clock,
+      'gets by sequence',
+      { ...smallBodies, maxRequests: maxSequenceGets },
+      this.queued,
+    );
     this.lostWrites = new LostWrites(clock, logger);
     this.largeAnswers = new LargeResponses(bus, clock, undefined, holding(limits.maxBytes));
     this.ownSubjects = [`${prefix}.`, `${announcementRoot(prefix)}.`, '_kv.', '$'];
   }
 
   get counters(): Readonly<Record<string, number>> {
+    const all = [
+      this.admission,
+      this.renewals,
+      this.transactions,
+      this.leaderless,
+      this.streamCalls,
+      this.sequenceGets,
+    ];
     return {
-      apiInflightRequests: this.admission.load + this.renewals.load + this.transactions.load + this.streamCalls.load,
+      apiInflightRequests: all.reduce((sum, { load }) => sum + load, 0),
       apiQueuedRequests: this.queued.requests,
       apiQueuedBytes: this.queued.bytes,
       apiQueueTimeouts: this.queued.timeouts,

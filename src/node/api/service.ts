@@ -48,6 +48,7 @@ import type { Endpoint, SendEarly, Serving } from './endpoint.js';
 import { endpoints } from './endpoints.js';
 import { isCountingFind } from './find.js';
 import { Keepalives } from './keepalives.js';
+import { LeaderlessSubjects } from './leaderless-subjects.js';
 import { LongRequest, type Received, type Served } from './long-request.js';
 import { forbiddenReplyReason } from './lost-writes.js';
 import { NamedRequests } from './named-requests.js';
@@ -115,6 +116,7 @@ class KvService implements Service {
   private readonly longPolls: Admission;
   private readonly watches: ServiceOptions['watches'];
   private readonly beats: Keepalives;
+  private readonly leaderless: LeaderlessSubjects;
   private readonly named: NamedRequests;
   private readonly plain: PlainRequests;
   private readonly subscriptions: BusSubscription[] = [];
@@ -140,6 +142,7 @@ class KvService implements Service {
     this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits, this.responder.queued);
     // A long poll keeps its slot for minutes, so there is no queue to wait in.
     this.longPolls = new Admission(this.clock, 'watches', options.waitingLimits ?? waitingLimits, new QueueBudget(0));
+    this.leaderless = new LeaderlessSubjects(options.map);
     this.watches = options.watches;
     this.beats = new Keepalives(bus, this.clock, nodeId, (subject) => this.responder.mayAnswer(subject));
     this.served = endpoints.map((endpoint) => {
@@ -313,6 +316,7 @@ class KvService implements Service {
       return isCount ? this.ranges.counts : this.ranges.pages;
     }
     if (name === 'txn') return this.responder.transactions;
+    if (this.leaderless.has(message.subject, served.subjectRoot)) return this.responder.leaderless;
     return name === 'renew' ? this.responder.renewals : this.responder.admission;
   }
 

@@ -149,10 +149,11 @@ async function directValue(asking: HandlerParts, rest: string, message: BusMessa
 
 const isDirect = (asked: string): boolean => asked.startsWith(directGetRoot);
 
-/** Whether the request reads the last message of a key. A get by sequence costs much more. */
-export const isKeyGet = (asked: string, { payload }: BusMessage): boolean =>
-  (isDirect(asked) || asked.startsWith(messageGet)) &&
-  (payload.length === 0 || !/"seq"\s*:\s*[1-9]|"next_by_subj"\s*:\s*"[^"]/.test(payload.toString('latin1')));
+export const isGet = (asked: string): boolean => isDirect(asked) || asked.startsWith(messageGet);
+
+/** Whether a get searches by sequence, which costs much more than reading the last message of a key. */
+export const namesSequence = ({ payload }: BusMessage): boolean =>
+  payload.length > 0 && /"seq"\s*:\s*[1-9]|"next_by_subj"\s*:\s*"[^"]/.test(payload.toString('latin1'));
 
 export const isPull = (asked: string): boolean => asked.startsWith(pullRoot);
 

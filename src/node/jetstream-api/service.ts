@@ -26,7 +26,16 @@ import { WriteOrder } from './ordering/write-order.js';
 import { type ElectionParts, ReceiverElection, receiveOnEveryNode } from './receiver/election.js';
 import type { WriteSink } from './receiver/intake.js';
 import { WriteSubjects } from './receiver/write-subjects.js';
-import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isKeyGet, isPull, isRead } from './requests.js';
+import {
+  answerTo,
+  errorAnswer,
+  type HandlerParts,
+  isFlowControl,
+  isGet,
+  isPull,
+  isRead,
+  namesSequence,
+} from './requests.js';
 import { streamOf } from './streams.js';
 
 export type JetStreamOptions = {
@@ -114,7 +123,7 @@ export class JetStreamService implements JetStreamApi {
     }
     const sink: WriteSink = {
       execute: (message, arrival) => {
-        const write = arrival === undefined ? message : { ...message, arrival };
+        const write = arrival === undefined ? message : { arrival, ...message };
         if (isDefaultWrite(write)) defaults?.receive(write);
         else this.receive(inDomain, write);
       },
@@ -154,7 +163,7 @@ export class JetStreamService implements JetStreamApi {
 
   /** With a `refusal`, the request is not executed, and fails with that error. */
   private receive({ asking, askedIn, reads, writes }: Route, message: BusMessage, refusal?: RingraftError): void {
-    const { admission, streamCalls, lostWrites } = this.responder;
+    const { admission, streamCalls, sequenceGets, lostWrites } = this.responder;
     const { payload, replyTo } = message;
     const asked = askedIn(message);
     const isWrite = !isRead(asked);
@@ -173,7 +182,8 @@ export class JetStreamService implements JetStreamApi {
     else if (isFlow && this.flowInFlight < maxInFlightForFlow) {
       this.flowInFlight++;
       this.begin(asking, asked, message, { leave: () => this.flowInFlight-- });
-    } else (isKeyGet(asked, message) ? admission : streamCalls).submit(reads, message);
+    } else if (!isGet(asked)) streamCalls.submit(reads, message);
+    else (namesSequence(message) ? sequenceGets : admission).submit(reads, message);
   }
 
   private begin(asking: HandlerParts, asked: string, message: BusMessage, ticket: Pick<Ticket, 'leave'>): void {

@@ -45,6 +45,8 @@ export type ServerInfo = {
 
 export type Violation = { readonly operation: 'publish' | 'subscription'; readonly subject: string };
 
+const maxMessagesPerTurn = 2048;
+
 export type ConnectionEvents = {
   /** The server has sent a new `info`. */
   onInfo(): void;
@@ -111,6 +113,7 @@ export class NatsConnection implements ServerEvents {
   readonly interest = new Set<string>();
   /** On a leaf connection: receives every message. */
   queueHandler: ServerEvents['onLeafMessage'];
+  private messagesSinceYield = 0;
 
   /** With `isLeaf` it speaks the protocol of a leaf node, and subscribes only through `LeafQueues`. */
   constructor(
@@ -126,6 +129,7 @@ export class NatsConnection implements ServerEvents {
     const callback = (count: number): boolean => {
       this.reads++;
       reader.take(count);
+      this.yieldAfterMany();
       return true;
     };
     const onread = { buffer: () => reader.memory, callback };
@@ -134,6 +138,17 @@ export class NatsConnection implements ServerEvents {
       this.onConnected();
     });
     this.writer = this.attach(this.socket);
+  }
+
+  /**
+   * Node.js reads up to 2 MiB from a socket before it turns to timers and other sockets. With small messages on a slow
+   * machine, that delays Raft's heartbeats beyond the election timeout.
+   */
+  private yieldAfterMany(): void {
+    if (this.messagesSinceYield < maxMessagesPerTurn) return;
+    this.messagesSinceYield = 0;
+    const socket = this.socket.pause();
+    setImmediate(() => socket.resume());
   }
 
   private attach(socket: Socket): NatsWriter {
@@ -177,6 +192,7 @@ export class NatsConnection implements ServerEvents {
       this.socket.on('data', (bytes: Buffer) => {
         this.reads++;
         this.reader.push(bytes);
+        this.yieldAfterMany();
       });
     });
   }
@@ -246,6 +262,7 @@ export class NatsConnection implements ServerEvents {
   }
 
   onMessage(subscriptionId: number, message: BusMessage): void {
+    this.messagesSinceYield++;
     try {
       this.subscriptions.get(subscriptionId)?.handler(message);
     } catch (bug) {
@@ -254,6 +271,7 @@ export class NatsConnection implements ServerEvents {
   }
 
   onLeafMessage(queues: readonly string[], message: BusMessage): void {
+    this.messagesSinceYield++;
     try {
       if (!this.isClosed) this.queueHandler?.(queues, message);
     } catch (bug) {

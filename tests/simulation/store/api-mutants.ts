@@ -9,9 +9,9 @@ import { QueueSubscriptions } from '../../../src/node/reception/queue-subscripti
 /** A JetStream write is executed without its expected revision. */
 function expectedSequenceIgnored(): void {
   const begin = JetStreamService.prototype['begin'];
-  JetStreamService.prototype['begin'] = function (this: JetStreamService, parts, subject, message) {
+  JetStreamService.prototype['begin'] = function (this: JetStreamService, parts, subject, message, ticket) {
     const { 'Nats-Expected-Last-Subject-Sequence': _expected, ...headers } = message.headers ?? {};
-    return begin.call(this, parts, subject, { ...message, headers });
+    return begin.call(this, parts, subject, { ...message, headers }, ticket);
   };
 }
 

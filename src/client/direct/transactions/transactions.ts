@@ -60,6 +60,8 @@ export type TransactionsParts = {
    */
   readonly steps: () => BoundSteps;
   readonly timeoutMs: number;
+  /** The client serves a node's API, which has admission control of its own. */
+  readonly isInNode: boolean;
 };
 
 type FoundBuckets = ReadonlyMap<string, MapBucket>;
@@ -72,12 +74,14 @@ type Attempt = {
 
 const scopeWaitMs = 500;
 /** With many more, the decision of a transaction waits behind the first steps of the others until its locks expire. */
-const maxRunning = 1536;
+const maxRunning = 512;
 
 export class Transactions {
-  private readonly slots = new Slots(maxRunning);
+  private readonly slots: Slots;
 
-  constructor(private readonly parts: TransactionsParts) {}
+  constructor(private readonly parts: TransactionsParts) {
+    this.slots = new Slots(parts.isInNode ? Number.POSITIVE_INFINITY : maxRunning);
+  }
 
   async run(
     bucket: string,

@@ -3,7 +3,7 @@
  * Method: the services with a window of one request, in front of slow fake nodes, on a virtual clock.
  */
 import test from '#ava';
-import { emptyBytes } from '../../../../src/base/index.js';
+import { emptyBytes, featureLevels } from '../../../../src/base/index.js';
 import { startJetStream } from '../../../../src/node/jetstream-api/index.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 import { silentLogger } from '../../../support/silent-logger.js';
@@ -14,7 +14,12 @@ const jetStreamKey = '$JS.d.API.$KV.default.';
 async function start(delayMs: number, maxQueuedBytes = 1e6) {
   const warnings: object[] = [];
   const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };
-  const fixture = await startServiceFixture({ limits: { maxRequests: 1, maxBytes: 1e6 }, maxQueuedBytes, logger });
+  const fixture = await startServiceFixture({
+    limits: { maxRequests: 1, maxBytes: 1e6 },
+    maxQueuedBytes,
+    logger,
+    hasMap: true,
+  });
   const { bus, client, clock, service } = fixture;
   const delivery = { leaf: undefined, watches: {} as never, clock, cluster: 'test', maxBytes: 0 };
   const jetStream = startJetStream(bus, client, { domain: 'd', responder: service.responder, logger, delivery });
@@ -67,6 +72,17 @@ test('a renewal does not wait behind other requests', async (t) => {
   t.is(service.responder.refusals.counters.apiBusy, 0);
 });
 
+test('a leaderless request does not wait behind those for Raft shards', async (t) => {
+  const { bus, clock, cluster, service } = await start(300);
+  const buckets = cluster.map.buckets.map((bucket) =>
+    bucket.name === 'cities' ? { ...bucket, merging: {} as never } : bucket,
+  );
+  cluster.map = { ...cluster.map, buckets };
+  for (const bucket of ['default', 'default', 'cities']) void bus.request(`kv.get.${bucket}.k`, emptyBytes);
+  await clock.advance(1);
+  t.like(service.responder.counters, { apiQueuedRequests: 1, apiInflightRequests: 2 });
+});
+
 test('a get by sequence is admitted as a costly request', async (t) => {
   const { bus, clock, service } = await start(300);
   void bus.request('kv.get.default.a', emptyBytes);
@@ -116,10 +132,12 @@ test('the direct client sends a node a limited number of page requests at a time
 
 test('the direct client runs a limited number of transactions, and the wait counts against their timeout', async (t) => {
   const { client, clock, cluster } = await startServiceFixture();
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: featureLevels.transactions };
+  await clock.until(client.map());
   cluster.script = () => 'lost';
   const transact = (timeoutMs: number): Promise<unknown> =>
     client.transact('default', { do: [{ op: 'put', key: 'k', value }] }, { timeoutMs }).catch((error) => error);
-  const running = Promise.all(Array.from({ length: 1536 }, () => transact(100)));
+  const running = Promise.all(Array.from({ length: 512 }, () => transact(100)));
   t.like(await clock.until(transact(50)), { code: 'TIMEOUT', happened: 'no' });
   await clock.until(running);
   t.like(await clock.until(transact(50)), { code: 'TIMEOUT', happened: 'unknown' });

@@ -59,8 +59,9 @@ const maxTickLagMs = 50;
 const maxOverloadWaitMs = 2 * targetWaitMs;
 /** A stopping node then refuses what still waits. Its supervisor would soon kill it, and those requests would vanish. */
 const maxStoppingMs = 8000;
-/** Refusing a whole queue at once would block the event loop. */
-const maxRefusalsPerTick = 4096;
+/** Refusing or starting a whole queue at once would block the event loop. */
+const maxRefusalsPerTick = 2048;
+const maxStartsPerTurn = 512;
 const flowOverheadBytes = 160;
 
 /** The weight in progress in the window, or in the reserve. */
@@ -236,7 +237,7 @@ export class Admission {
 
   private readonly startWaiting = (): void => {
     this.isStartDeferred = false;
-    for (let left = this.window.minSize; this.window.load < this.window.size; left--) {
+    for (let left = maxStartsPerTurn; this.window.load < this.window.size; left--) {
       const request = this.queue.peek();
       if (request === undefined || !this.fits(request.payloadBytes)) break;
       if (left === 0) {

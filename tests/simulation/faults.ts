@@ -87,6 +87,8 @@ export type Fault = {
   readonly nodes: readonly number[];
   /** Whether the fault targets a current leader among `nodes` instead of the first node. */
   readonly atLeader: boolean;
+  /** Whether it targets the receiver of JetStream writes, if there is one. */
+  readonly atReceiver?: boolean;
   /** A random number in [0, 1) that each kind interprets in its own way. */
   readonly strength: number;
   /** Whether the fault hits the second cluster, which has the mirrors. */

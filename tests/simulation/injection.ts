@@ -79,6 +79,10 @@ export class Injection {
 
   /** Resolves the fault's target, now that the leaders are known. */
   private aimed(fault: Fault): Fault {
+    const isReceiver = (at: number) =>
+      this.parts.nodes[at]?.host?.counting.some(({ counters }) => counters.jetstreamReceiver === 1);
+    const receiver = fault.atReceiver === true ? fault.nodes.find(isReceiver) : undefined;
+    if (receiver !== undefined) return { ...fault, nodes: [receiver, ...fault.nodes.filter((at) => at !== receiver)] };
     const leaders = fault.nodes.filter((at) =>
       [...(this.parts.nodes[at]?.host?.replicas() ?? [])].some(({ raft }) => raft.isLeader),
     );

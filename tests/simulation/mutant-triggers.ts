@@ -138,6 +138,8 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'split-loses-mirror-progress': store('ordered,mirror,split', ['mirror']),
   'copy-takes-own-time': store('ordered,mirror', ['mirror']),
   'mirror-omits-history': store('ordered,mirror,history', ['mirror'], 'pause,slow-disk'),
+  'former-receiver-writes': store('jetstream', ['write-order'], 'pause'),
+  'burst-reordered': store('jetstream', ['write-order'], 'loss,transfer'),
   'expected-sequence-ignored': store('jetstream', ['write']),
   'consumer-resumes-late': store('jetstream,ordered,history', ['consumer']),
   'consumer-omits-removals': store('jetstream', ['consumer']),

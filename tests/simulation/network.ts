@@ -91,6 +91,8 @@ export class Network {
   hasRoute: (from: string, to: string) => boolean = () => true;
   /** Whether a message with this subject may be duplicated. */
   mayDouble: (subject: string) => boolean = () => true;
+  /** The processes whose messages get no jitter and keep their order, as the order of JetStream writes requires. */
+  readonly steadySenders = new Set<string>();
   /** Whether duplication also repeats whole snapshot transfers, so late that the receiver has newer entries. */
   replaysSnapshots = false;
   /** What clients learn about the number of servers. Undefined means unknown. */
@@ -322,13 +324,14 @@ export class Network {
       counts.doubled++;
       copies = 2;
     }
+    const isSteady = this.steadySenders.has(from);
     for (; copies > 0; copies--) {
       let delayMs = minDelayMs + world.fraction() * usualDelayMs + this.distanceMs(from, to);
-      if (from !== to && weather.jitterMs > 0) delayMs += world.fraction() * weather.jitterMs;
+      if (from !== to && weather.jitterMs > 0 && !isSteady) delayMs += world.fraction() * weather.jitterMs;
       const key = `${from}>${to}>${lane}`;
       const earliest = this.lastArrivalMs.get(key) ?? 0;
       let arrivalMs = Math.max(world.nowMs + delayMs, lane === 'client' ? this.informedMs(from, to) : 0);
-      if (world.chance(weather.reorder)) counts.reordered++;
+      if (!isSteady && world.chance(weather.reorder)) counts.reordered++;
       else {
         // A connection is FIFO.
         arrivalMs = Math.max(arrivalMs, earliest);

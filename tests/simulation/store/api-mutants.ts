@@ -5,6 +5,7 @@ import { OrderedSource } from '../../../src/node/jetstream-api/consumers/ordered
 import { EntrySource } from '../../../src/node/jetstream-api/consumers/source.js';
 import { JetStreamService } from '../../../src/node/jetstream-api/service.js';
 import { QueueSubscriptions } from '../../../src/node/reception/queue-subscriptions.js';
+import { ReceiverState } from '../../../src/storage/state-machine/shards/receiver-state.js';
 
 /** A JetStream write is executed without its expected revision. */
 function expectedSequenceIgnored(): void {
@@ -59,8 +60,26 @@ function nobodySubscribes(): void {
   };
 }
 
+/** A shard executes the writes of a receiver that a later one has fenced. */
+function formerReceiverWrites(): void {
+  const { refusalOf } = ReceiverState.prototype;
+  ReceiverState.prototype.refusalOf = function (this: ReceiverState, stamp) {
+    return stamp.epoch < this.epoch ? undefined : refusalOf.call(this, stamp);
+  };
+}
+
+/** A shard executes a write whose predecessor it has missed, so the predecessor takes effect when it is sent again. */
+function burstReordered(): void {
+  const { refusalOf } = ReceiverState.prototype;
+  ReceiverState.prototype.refusalOf = function (this: ReceiverState, stamp) {
+    return refusalOf.call(this, { ...stamp, after: 0 });
+  };
+}
+
 export const apiMutants = {
   'nobody-subscribes': nobodySubscribes,
+  'former-receiver-writes': formerReceiverWrites,
+  'burst-reordered': burstReordered,
   'expected-sequence-ignored': expectedSequenceIgnored,
   'consumer-resumes-late': consumerResumesLate,
   'consumer-omits-removals': consumerOmitsRemovals,

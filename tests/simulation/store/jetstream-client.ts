@@ -75,10 +75,17 @@ export class JetStreamClient {
     return this.json(this.apiRoot + operation, JSON.stringify(body));
   }
 
-  async put(bucket: string, key: string, value: string, { ifRevision, ttlMs }: WriteOptions, more: BusHeaders = {}) {
+  async put(
+    bucket: string,
+    key: string,
+    value: string,
+    { ifRevision, ttlMs, requestId }: WriteOptions,
+    more: BusHeaders = {},
+  ) {
     const headers = {
       ...more,
       ...(ifRevision !== undefined && { 'Nats-Expected-Last-Subject-Sequence': String(ifRevision) }),
+      ...(requestId !== undefined && { 'Nats-Msg-Id': requestId }),
       ...(ttlMs !== undefined && { 'Nats-TTL': `${ttlMs}ms` }),
     };
     const { seq } = await this.json<{ seq: number }>(`${this.writeRoot}$KV.${bucket}.${key}`, value, headers);

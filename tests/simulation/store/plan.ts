@@ -81,11 +81,22 @@ function drawTroubles(run: Run, untilMs: number, allowed: readonly FaultKind[]):
   ];
 }
 
+/** Other pauses end before the receiver of JetStream writes is replaced. */
+function drawFrozenReceiver(run: Run, untilMs: number, kinds: readonly FaultKind[]): readonly Fault[] {
+  const { world } = run;
+  if (!run.has('jetstream') || !kinds.includes('pause') || world.chance(0.5)) return [];
+  const pauses = drawFaults(world, { untilMs: untilMs - 3000, nodes: machines, most: 1, kinds: ['pause'] });
+  return pauses.map((pause) => ({ ...pause, atReceiver: true, forMs: world.between(2500, 4000) }));
+}
+
 export function drawPlan(run: Run, untilMs: number, kinds: readonly FaultKind[]): readonly Fault[] {
   const atMirror = run.has('mirror')
     ? drawTroubles(run, untilMs, kinds).map((fault) => ({ ...fault, isAtMirror: true }))
     : [];
-  return [...drawTroubles(run, untilMs, kinds), ...atMirror, ...drawActions(run, untilMs)].sort(
-    (a, b) => a.atMs - b.atMs,
-  );
+  return [
+    ...drawTroubles(run, untilMs, kinds),
+    ...atMirror,
+    ...drawActions(run, untilMs),
+    ...drawFrozenReceiver(run, untilMs, kinds),
+  ].sort((a, b) => a.atMs - b.atMs);
 }

@@ -1,7 +1,7 @@
 /**
  * The client processes of a run and their workloads. Two at each site survive the whole run; a third keeps crashing and
  * pausing. Two more applications at the first site may run transactions over both buckets, and another batches its
- * calls. Each site may have a JetStream client.
+ * calls. Each site may have a JetStream client, and the first site a second one that does not wait for its writes.
  */
 import { pause } from '../../../src/base/index.js';
 import type { AtRest } from './at-rest.js';
@@ -9,6 +9,7 @@ import { BatchLoad } from './batch-load.js';
 import { CrossBucketLoad, logins } from './cross-bucket-load.js';
 import { JetStreamLoad } from './jetstream-load.js';
 import { LeaseLoad } from './lease-load.js';
+import { OrderLoad } from './order-load.js';
 import { OrderedLoad } from './ordered-load.js';
 import { expected, Program } from './program.js';
 import { ReadLoad } from './read-load.js';
@@ -36,6 +37,7 @@ export class Workloads {
   private readonly jetStreams: JetStreamLoad[] = [];
   /** The process of each read or write loop that is still running. */
   private readonly busy: Program[] = [];
+  private order: OrderLoad | undefined;
   private starting = 0;
   private readonly thinkMs: number;
 
@@ -52,7 +54,7 @@ export class Workloads {
   }
 
   get isIdle(): boolean {
-    return this.starting === 0 && this.busy.every(({ life }) => life.isDead);
+    return this.starting === 0 && !this.order?.unanswered && this.busy.every(({ life }) => life.isDead);
   }
 
   get watchCounts(): WatchLoad['counts'] {
@@ -81,6 +83,13 @@ export class Workloads {
       // With two loops, a lost request does not leave the rest of a fault untested.
       for (const pickBucket of [() => 'a', () => program.pick(run.bucketsAt(site))])
         this.loop(program, 500, () => load.step(pickBucket()));
+    }
+    if (run.has('jetstream') && site.source === undefined) {
+      const program = await Program.start(site, `${site.name}-unawaited`, false);
+      site.network.steadySenders.add(program.name);
+      const load = new OrderLoad(run, program, writes);
+      this.order = load;
+      this.loop(program, 500, async () => load.sendBurst(program.pick(['a', 'a', 'a', 'b'])));
     }
     if (run.has('batching') && site.source === undefined) {
       const program = await Program.start(site, `${site.name}-batching`, false);
@@ -171,6 +180,7 @@ export class Workloads {
 
   async judgeAtRest(atRest: AtRest): Promise<void> {
     const { run, survivors } = this;
+    this.order?.judgeAtRest();
     this.writes.judgeAtRest();
     await atRest.judgeReads(survivors);
     await atRest.untilOverdueVersionsGo();

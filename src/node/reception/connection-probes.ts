@@ -36,6 +36,10 @@ const maxUnanswered = 4;
 const maxUnansweredIfSuspect = 1;
 /** Further silent connections are forgotten, oldest first. They would add no weight. */
 const maxSilent = 32;
+/** No connection has this name. Unless a probe of it gets "no responders", a wildcard subscriber takes all probes. */
+const controlConnection = 'none';
+/** A closed connection then seems silent for ever, so it counts only for this many probes. */
+const maxUnansweredIfTapped = 120;
 
 export class ConnectionProbes {
   private readonly connections = new Map<string, Connection>();
@@ -46,6 +50,7 @@ export class ConnectionProbes {
   /** This node's state when a message last arrived. Later changes may not have reached its server. */
   private delivered: Presence | undefined;
   private ticks = 0;
+  private unansweredControls = 0;
 
   constructor(private readonly parts: ConnectionProbesParts) {
     this.inbox = parts.bus.newInbox();
@@ -57,7 +62,8 @@ export class ConnectionProbes {
   }
 
   get silent(): readonly Presence[] {
-    return this.where(({ isSilent }) => isSilent);
+    const isTapped = this.unansweredControls > maxUnanswered;
+    return this.where(({ isSilent, unanswered }) => isSilent && (!isTapped || unanswered <= maxUnansweredIfTapped));
   }
 
   /** Whether the connection has responded to this version of the own state, or to a later one. */
@@ -105,7 +111,12 @@ export class ConnectionProbes {
       this.probe(node, connection);
     }
     if (!isRound) return;
-    for (const { connection } of this.silent.slice(0, -maxSilent)) this.forget(connection);
+    const silent = this.where(({ isSilent }) => isSilent);
+    for (const { connection } of silent.slice(0, -maxSilent)) this.forget(connection);
+    if (silent.length > 0) {
+      this.unansweredControls++;
+      this.probe(this.parts.nodeId, controlConnection);
+    }
     // An announcement may have been lost, and a partition heals without one.
     const found = new Set(this.live.map(({ node }) => node));
     this.announce(others.filter((node) => !found.has(node) && (hears(node) || node === inTurn)));
@@ -122,6 +133,7 @@ export class ConnectionProbes {
     const { bus, own, onChange } = this.parts;
     this.delivered = own();
     if (noResponders) {
+      this.unansweredControls = 0;
       if (this.forget(subject.slice(this.inbox.length + 1))) onChange();
       return;
     }

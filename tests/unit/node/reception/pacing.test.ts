@@ -10,7 +10,7 @@ import { silentLogger } from '../../../support/silent-logger.js';
 const [own, peer] = [nodeId('n1'), nodeId('n2')];
 const map = { level: newestFeatureLevel, nodes: [{ id: own }, { id: peer }], buckets: [], settings: {} };
 
-function start(flush: () => Promise<void> = async () => {}) {
+function start(flush: () => Promise<void> = async () => {}, isTapped = false) {
   const handlers = new Map<string, (message: BusMessage) => void>();
   const changed: string[] = [];
   const subscribe: Bus['subscribe'] = (_lane, subject, handler, options) => {
@@ -18,8 +18,26 @@ function start(flush: () => Promise<void> = async () => {}) {
     if (options?.queue === 'kv' && options.weight !== undefined) changed.push(`+${subject}`);
     return { unsubscribe: () => {}, drain: async () => void changed.push(`-${subject}`) };
   };
-  const ignored = { publish: () => {}, onError: () => {}, onConnectionChange: () => {} };
-  const bus = { ...ignored, subscribe, flush, isConnected: () => true, newInbox: () => '_INBOX.own' } as unknown as Bus;
+  const publish: Bus['publish'] = (_lane, subject, _payload, { replyTo = '' } = {}) => {
+    if (isTapped || subject.includes(`.${peer}.`)) return;
+    const refusal = {
+      subject: replyTo,
+      payload: emptyBytes,
+      replyTo: undefined,
+      headers: undefined,
+      noResponders: true,
+    };
+    handlers.get('_INBOX.own.*')?.(refusal);
+  };
+  const ignored = { onError: () => {}, onConnectionChange: () => {} };
+  const bus = {
+    ...ignored,
+    publish,
+    subscribe,
+    flush,
+    isConnected: () => true,
+    newInbox: () => '_INBOX.own',
+  } as unknown as Bus;
   let tick = (): void => {};
   const after = (_delayMs: number, action: () => void) => {
     tick = action;
@@ -62,4 +80,14 @@ test('a connection that responds now and then changes no weight', async (t) => {
 test('a node whose own server does not respond outvotes no other', async (t) => {
   const { run } = start(() => new Promise(() => {}));
   t.deepEqual(await run(20), []);
+});
+
+test('outvoting ends by itself only if a wildcard subscriber hides that a connection is gone', async (t) => {
+  for (const isTapped of [false, true]) {
+    const changes = await start(undefined, isTapped).run(300);
+    t.deepEqual(
+      changes.filter((change) => change.endsWith('s0')),
+      isTapped ? ['+s0', '-s0'] : ['+s0'],
+    );
+  }
 });

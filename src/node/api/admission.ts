@@ -12,7 +12,7 @@
 import { type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { AdmissionWindow } from './admission-window.js';
-import { FairQueue } from './fair-queue.js';
+import { FairQueue, sharedFlow } from './fair-queue.js';
 import { maxTimeoutMs } from './options.js';
 import { OverloadDetector, targetWaitMs } from './overload-detector.js';
 import { type Handler, QueuedRequest, queuedBytesOf } from './queued-request.js';
@@ -56,6 +56,8 @@ export const expiredInQueue = new RingraftError(
 
 const tickMs = 100;
 const maxTickLagMs = 50;
+/** The TypeScript clients resend a request after 400 ms, which would add to the overload. */
+const overloadWaitMs = 250;
 const maxOverloadWaitMs = 2 * targetWaitMs;
 /** A stopping node then refuses what still waits. Its supervisor would soon kill it, and those requests would vanish. */
 const maxStoppingMs = 8000;
@@ -99,7 +101,7 @@ export class Ticket {
 
 /** A client is identified by its reply subject without the last token. */
 const flowOf = ({ isOrdered }: RequestHandler, { replyTo }: BusMessage): string =>
-  isOrdered === true || replyTo === undefined ? '' : replyTo.slice(0, replyTo.lastIndexOf('.') + 1);
+  isOrdered === true || replyTo === undefined ? sharedFlow : replyTo.slice(0, replyTo.lastIndexOf('.') + 1);
 
 export class Admission {
   private readonly queue = new FairQueue<QueuedRequest<Ticket>>();
@@ -182,7 +184,7 @@ export class Admission {
     const bytes = queuedBytesOf(message) + (ahead === 0 ? flowOverheadBytes : 0);
     if (this.timer !== undefined) this.detector.interval.arrived++;
     const isFull = budget.bytes + bytes > budget.maxBytes;
-    if (isFull || this.wouldWaitTooLong(ahead)) {
+    if (isFull || this.wouldWaitTooLong(flow, ahead)) {
       this.refuse(handler, message, isFull ? this.errors.full : this.errors.overloaded, 0);
       return;
     }
@@ -200,10 +202,12 @@ export class Admission {
     this.timer = this.clock.after(tickMs, this.tick);
   }
 
-  /** Under overload, a flow may hold its share of the requests that start within the target wait. */
-  private wouldWaitTooLong(ahead: number): boolean {
+  /** Under overload, a flow may hold its share of the requests that start within `overloadWaitMs`. */
+  private wouldWaitTooLong(flow: string, ahead: number): boolean {
     const { isOverloaded, drainRate } = this.detector;
-    return isOverloaded && (ahead + 1) * this.queue.flowCount > Math.max(drainRate, this.window.minSize / 4);
+    if (!isOverloaded) return false;
+    const maxWaiting = Math.max((drainRate * overloadWaitMs) / targetWaitMs, this.window.minSize / 4);
+    return ahead + 1 > maxWaiting * this.queue.shareOf(flow);
   }
 
   private refuse(handler: RequestHandler, message: BusMessage, error: RingraftError, waitedMs: number): void {

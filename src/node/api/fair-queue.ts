@@ -3,6 +3,9 @@
  * is a FIFO queue, and the flows take turns, so that one client's burst does not delay another client by its length.
  */
 
+/** This flow stands for any number of clients, so it gets as many turns as all other flows together. */
+export const sharedFlow = '';
+
 /** Items are linked through this field, because there may be very many. */
 export type Linked<Item> = { next: Item | undefined };
 
@@ -14,10 +17,16 @@ export class FairQueue<Item extends Linked<Item>> {
   /** The ends of the list of flows, in the order of their turns. */
   private first: Flow<Item> | undefined;
   private last: Flow<Item> | undefined;
+  /** The successive turns that the shared flow has had. */
+  private sharedTurns = 0;
   length = 0;
 
-  get flowCount(): number {
-    return this.flows.size;
+  /** The fraction of all turns that a flow gets. */
+  shareOf(name: string): number {
+    const hasShared = this.flows.has(sharedFlow);
+    const others = this.flows.size - Number(hasShared);
+    if (name === sharedFlow) return others === 0 ? 1 : 0.5;
+    return (hasShared ? 0.5 : 1) / Math.max(1, others);
   }
 
   lengthOf(name: string): number {
@@ -55,15 +64,16 @@ export class FairQueue<Item extends Linked<Item>> {
     // A dead item in V8's old generation would otherwise keep its successors from being collected young.
     flow.first.next = undefined;
     this.length--;
+    flow.length--;
+    if (next !== undefined) {
+      flow.first = next;
+      if (flow.name === sharedFlow && ++this.sharedTurns < this.flows.size - 1) return;
+    }
+    this.sharedTurns = 0;
     this.first = flow.next;
     if (this.first === undefined) this.last = undefined;
-    if (next === undefined) {
-      this.flows.delete(flow.name);
-      return;
-    }
-    flow.first = next;
-    flow.length--;
-    this.schedule(flow);
+    if (next === undefined) this.flows.delete(flow.name);
+    else this.schedule(flow);
   }
 
   /** Removes and returns up to `maxCount` matching items. The others keep their order. */

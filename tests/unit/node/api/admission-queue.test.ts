@@ -81,7 +81,10 @@ test('under lasting overload throughput holds, waits are short, and refusals com
   refused.length = 0;
   await run(10, () => send(200));
   t.true(started.length >= 9500, `${started.length} started`);
-  t.true(started.every(({ waitedMs }) => waitedMs <= 2000));
+  t.true(
+    started.every(({ waitedMs }) => waitedMs < 400),
+    'clients resend after 400 ms',
+  );
   t.true(refused.length >= 9000);
   t.true(refused.every(({ code, waitedMs }) => code === 'BUSY' && waitedMs === 0));
   await run(5);
@@ -124,4 +127,14 @@ test('a stopping node serves its queue for 8 s, and refuses the rest', async (t)
   t.is(refused.length, 0);
   await run(0.2);
   t.is(started.length + refused.length, 5000);
+});
+
+test('the ordered requests of all clients get half of the turns', async (t) => {
+  const { started, send, run } = modelNode(1000);
+  send(5000, { isOrdered: true });
+  for (let client = 0; client < 50; client++) send(100, { client: `c${client}` });
+  started.length = 0;
+  await run(2);
+  const share = started.filter(({ message }) => message.replyTo?.startsWith('a')).length / started.length;
+  t.true(share > 0.45 && share < 0.55, `${share}`);
 });

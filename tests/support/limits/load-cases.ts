@@ -35,7 +35,11 @@ export const loadCases: LimitCases = {
     title: 'bodies in flight are bounded in bytes',
   },
   'queued API requests': {
-    run: (p) => p.floodWithPuts(120, largeValue, /^too many requests are waiting/),
+    // Headers fill the queue with few bytes on the wire. nats-server would drop a paused node before large values did.
+    run(p) {
+      const headers = Object.fromEntries(times(100, (at) => [`h${at}`, 'v']));
+      return p.floodWithPuts(12_000, headers, /^too many requests are waiting/);
+    },
   },
   'wait in the queue': {
     file: 'tests/unit/node/api/bursts.test.ts',

@@ -86,11 +86,11 @@ export class Probe {
   }
 
   /** Puts `count` new keys at once. Exactly those that were not refused must exist afterwards. */
-  async floodWithPuts(count: number, value: Buffer, message: RegExp): Promise<void> {
-    const headers = { 'Kv-Timeout': `${hangTimeoutMs}` };
+  async floodWithPuts(count: number, given: Record<string, string>, message: RegExp): Promise<void> {
+    const headers = { ...given, 'Kv-Timeout': `${hangTimeoutMs}` };
     const responses: Response[] = [];
     await this.untilCounted(async () => {
-      const puts = times(count, (at): Request => [this.subject('put', `${responses.length + at}`), value, headers]);
+      const puts = times(count, (at): Request => [this.subject('put', `${responses.length + at}`), 'v', headers]);
       responses.push(...(await Promise.all(await this.node.sendTogether(puts))));
     });
     this.checkBusy(responses, message);

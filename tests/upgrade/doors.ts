@@ -65,7 +65,7 @@ const passingStatuses = ['429', '503', '504'];
 /**
  * Plain requests on the keys of one bucket, as docs/api.md describes them. A request is resent, a write with the same
  * request id, if the response is retryable or if there is none (NATS delivers at most once, and a node that stops drops
- * the requests in flight to it). Any other refusal is thrown.
+ * the requests in flight to it). Any other refusal is thrown, and without `retries` every one.
  */
 export class Requester {
   /** The number of retries, by reason. */
@@ -74,6 +74,7 @@ export class Requester {
   constructor(
     private readonly connection: NatsConnection,
     private readonly bucket: string,
+    private readonly retries = true,
   ) {}
 
   async ask(operation: string, key: string, body = '', requestId?: string): Promise<string> {
@@ -85,7 +86,7 @@ export class Requester {
     for (;;) {
       const { text, reason, mayPass } = await this.attempt(subject, body, given);
       if (reason === undefined) return text;
-      if (!mayPass || performance.now() > deadlineMs) throw new Error(reason);
+      if (!this.retries || !mayPass || performance.now() > deadlineMs) throw new Error(reason);
       const name = reason.split(':', 1)[0] as string;
       this.again[name] = (this.again[name] ?? 0) + 1;
       await sleep(pauseBeforeNextMs);
@@ -107,12 +108,16 @@ export class Requester {
 
 type Attempt = { readonly text: string; readonly reason: string | undefined; readonly mayPass: boolean };
 
-export async function requestDoor(url: string): Promise<Door & { readonly requester: Requester }> {
+export async function requestDoor(
+  url: string,
+  { retries = true } = {},
+): Promise<Door & { readonly requester: Requester }> {
   const connection = await connect({ servers: [url], name: 'plain requests' });
-  const requester = new Requester(connection, loadBucket);
+  const requester = new Requester(connection, loadBucket, retries);
   return {
     name: 'requests',
-    writers: 1,
+    // More writers make it likely that a request is in flight during a hand-over.
+    writers: retries ? 1 : 4,
     pauseMs: 100,
     requester,
     put: async (key, value) => void (await requester.ask('put', key, value, randomUUID())),

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/direct/index.js';
-import type { NodeStatus } from '../../src/protocol/wire/index.js';
+import { leadingNodeOf, type NodeStatus } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
@@ -114,3 +114,17 @@ export const untilTrimmed = (cluster: TestCluster, client: RingraftClient): Prom
     const missing = statuses.filter(({ counters }) => (counters.logTrims ?? 0) === 0).map(({ nodeId }) => nodeId);
     return missing.length === 0 ? undefined : missing.join(', ');
   });
+
+/** Waits until all nodes but the leading one are standbys, and returns that node. */
+export async function untilOneReceiver(cluster: TestCluster, client: RingraftClient): Promise<string> {
+  let leading: string | undefined;
+  await until('only the leading node receives', cluster, async () => {
+    leading = leadingNodeOf((await client.map()).map);
+    const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
+    const isDone = statuses.every(
+      ({ nodeId, reception }) => reception?.role === (nodeId === leading ? 'receiver' : 'standby'),
+    );
+    return isDone ? undefined : `${leading} leads: ${JSON.stringify(statuses.map(({ reception }) => reception))}`;
+  });
+  return leading as string;
+}

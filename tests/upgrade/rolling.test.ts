@@ -3,8 +3,8 @@
  * nothing is applied twice.
  * Method: each release bootstraps a cluster and writes data of every kind that it has. This build's nodes take over its
  * directories one after another, while programs of the release and of this build work on it. Clients and kvctl must get
- * no error. A plain request in flight to the node that stops may get no response, or on an overloaded machine NO_LEADER
- * or TIMEOUT, and is sent again.
+ * no error. From release 0.3, neither must plain requests, which are never sent again, and the load goes on while the
+ * leaders are packed and the leading node restarts. With older releases, a plain request that fails is sent again.
  */
 import t, { type Test } from '#tap';
 import type { TestCluster } from '../support/cluster.js';
@@ -15,7 +15,7 @@ import { startReleased, storeFeatures } from './features/index.js';
 import { UpgradeLoad } from './load.js';
 import { LockContention } from './lock-contention.js';
 import { type Build, presentBuild, type Release, releasedBuild, releases } from './releases.js';
-import { copyReplica, passLeadership, replaceNode, untilTrimmed } from './replacement.js';
+import { copyReplica, passLeadership, replaceNode, untilOneReceiver, untilTrimmed } from './replacement.js';
 import { differences, store } from './stored-data.js';
 
 /** Starts the contention, and returns the function that ends and checks it. */
@@ -40,7 +40,7 @@ async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
   const stored = await store(client);
   await untilTrimmed(cluster, client);
 
-  const requests = await requestDoor(url);
+  const requests = await requestDoor(url, { retries: release.version !== '0.3' });
   const load = new UpgradeLoad([
     await clientDoor(url, released),
     await clientDoor(url, present),
@@ -67,6 +67,16 @@ async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
   await replace('n2', present);
   await replace('n3', present);
   await load.during('the feature level rises', () => untilLevel(cluster, client, present.level));
+  if (release.version === '0.3') {
+    const receiver = await load.during('the leaders are packed', async () => {
+      await cluster.output('cluster', 'set', 'leaders=packed');
+      return untilOneReceiver(cluster, client);
+    });
+    await load.during('the leading node restarts', async () => {
+      t.equal(await replaceNode(cluster, receiver, present), 0, 'the leading node restarts');
+      await untilOneReceiver(cluster, client);
+    });
+  }
   await load.stop();
   t.comment(`${load.operations} operations; the slowest, in ms: ${JSON.stringify(Object.fromEntries(load.slowestMs))}`);
   t.comment(`plain requests sent again: ${JSON.stringify(requests.requester.again)}`);

@@ -80,6 +80,10 @@ export async function startServices(
   const reception = receptionOf(context, leaf);
   const { service, jetStream } = startApis(context, watches, reception, leaf);
   reception.start();
+  host.onBuckets = () => {
+    watches.onMap();
+    jetStream?.onMap();
+  };
   const mirrors = startMirrors(context, watches);
   return {
     client,
@@ -124,7 +128,6 @@ function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, hos
     otherSites: new OtherSites({ clock: host.clusterClock, client }),
     client,
   });
-  host.onBuckets = () => watches.onMap();
   return watches;
 }
 

@@ -8,6 +8,7 @@ import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { ReceiverElection } from '../../src/node/jetstream-api/receiver/election.js';
 import type { WriteSink } from '../../src/node/jetstream-api/receiver/intake.js';
+import { ReorderBuffer } from '../../src/node/jetstream-api/receiver/reorder-buffer.js';
 import type { Fence, Tenure } from '../../src/node/jetstream-api/receiver/tenure.js';
 import { WriteSubjects } from '../../src/node/jetstream-api/receiver/write-subjects.js';
 import { fixedReception } from '../../src/node/reception/index.js';
@@ -25,8 +26,8 @@ async function start(seed: number, hasLeaf: boolean) {
   const network = new Network(world);
   network.weather.jitterMs = 4;
   const leadership = { mode: 'packed', node: 'n1', successor: 'n2' };
-  const settings = { receivers: 'auto' };
-  const map = { level: newestFeatureLevel, nodes: ids.map((id) => ({ id })), leadership, settings };
+  const settings = { receivers: 'auto', leaderZones: [] as string[] };
+  const map = { level: newestFeatureLevel, nodes: ids.map((id) => ({ id, zone: id })), leadership, settings };
   const shard = { epoch: 0, writer: 0, wroteMs: -Infinity, log: [] as number[] };
   const counts = { sent: 0, noResponders: 0 };
   const lifeOf = (name: string) => new Life(name, world, { rate: 1, wallOffsetMs: 0 });
@@ -44,15 +45,20 @@ async function start(seed: number, hasLeaf: boolean) {
       tenure.onFenced(shard.epoch);
       return false;
     };
+    const writes = { pending: 0, succeeded: 0 };
     return {
-      execute: ({ payload }, arrival) =>
+      execute({ payload }, arrival) {
+        writes.pending++;
         life.schedule(commitMs, () => {
+          writes.pending--;
           if (arrival !== undefined && !mayWrite(arrival.tenure, arrival.arrivedMs)) return;
           if (arrival !== undefined) Object.assign(shard, { writer: shard.epoch, wroteMs: world.nowMs });
+          writes.succeeded++;
           shard.log.push(Number(payload.toString()));
-        }),
+        });
+      },
       refuse: () => {},
-      idle: () => new Promise((resolve) => life.schedule(commitMs, resolve)),
+      progress: () => writes,
     };
   }
 
@@ -70,7 +76,7 @@ async function start(seed: number, hasLeaf: boolean) {
       life.end();
       network.disconnect(bus);
     };
-    return { nodeId, life, bus, reception, election, crash, stop: () => void election.stop().then(crash) };
+    return { ...ports, nodeId, life, election, crash, stop: () => void election.stop().then(crash) };
   }
 
   const nodes = [boot('n1'), boot('n2'), boot('n3')] as const;
@@ -96,7 +102,7 @@ async function start(seed: number, hasLeaf: boolean) {
   };
   await run(3000 + world.between(0, 250));
   await stream(50);
-  return { network, nodes, leadership, settings, run, stream, outcome };
+  return { network, shard, nodes, leadership, settings, run, stream, outcome };
 }
 
 async function* clusters() {
@@ -205,4 +211,54 @@ test('a node that was cut off yields to the receiver that has been writing', asy
     await stream(100);
     t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] }, seed);
   }
+});
+
+test('a receiver whose writes are stuck hands over all the same', async (t) => {
+  const { nodes, run, outcome } = await start(1, false);
+  nodes[0].sink.progress = () => ({ pending: 1, succeeded: 0 });
+  nodes[0].stop();
+  await run(2000);
+  t.deepEqual(await outcome(), { ...flawless, receivers: ['n2'] });
+});
+
+test('a receiver that a resigned rival has fenced claims again at once', async (t) => {
+  const { shard, stream, outcome } = await start(1, false);
+  shard.epoch += 1e6;
+  await stream(500);
+  const result = await outcome();
+  t.like(result, { misordered: 0, noResponders: 0, receivers: ['n1'] });
+  t.true(result.failed < 60, `${result.failed} failed`);
+});
+
+test('a node serves the subjects that the receiver lacks', async (t) => {
+  const { nodes, run, stream, outcome } = await start(1, false);
+  await run(50);
+  nodes[0].subjects.remove('$KV.>');
+  await run(300);
+  await stream(50);
+  t.like(await outcome(), { failed: 0, receivers: ['n1'] });
+});
+
+test('with spread leaders the receiver moves to the zone of the leaders', async (t) => {
+  const { leadership, settings, stream, outcome } = await start(1, false);
+  leadership.mode = 'spread';
+  settings.leaderZones = ['n3'];
+  await stream(600);
+  t.deepEqual(await outcome(), { ...flawless, receivers: ['n3'] });
+});
+
+test('a write may follow its copy slowly, but is refused once a later write has passed it', async (t) => {
+  const world = new World(1);
+  const delivered: string[] = [];
+  const { clock } = new Life('n1', world, { rate: 1, wallOffsetMs: 0 });
+  const buffer = new ReorderBuffer(clock, ({ message }) => delivered.push(message.subject));
+  const messageOf = (subject: string) => ({ subject, payload: Buffer.alloc(0) }) as never;
+  const add = (subject: string) => buffer.add({ message: messageOf(subject), arrivedMs: 0 });
+  buffer.start([]);
+  for (const subject of ['slow', 'passed', 'third', 'fourth']) buffer.reserve(messageOf(subject));
+  await world.runUntil(500);
+  t.true(add('slow') && add('fourth') && add('third'));
+  await world.runUntil(600);
+  t.false(add('passed'));
+  t.deepEqual(delivered, ['slow', 'third', 'fourth']);
 });

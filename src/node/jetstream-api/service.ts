@@ -54,6 +54,7 @@ export type JetStreamOptions = {
 
 export type JetStreamApi = {
   readonly counters: Readonly<Record<string, number>>;
+  onMap(): void;
   /** Stops accepting requests, and resolves when those in flight are answered. Idempotent. */
   stop(): Promise<void>;
 };
@@ -92,8 +93,7 @@ export class JetStreamService implements JetStreamApi {
   /** Includes the requests that wait for admission. */
   private inFlight = 0;
   private flowInFlight = 0;
-  private writesInFlight = 0;
-  private readonly onWritesIdle: (() => void)[] = [];
+  private readonly writes = { pending: 0, succeeded: 0 };
   private stopping: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
@@ -128,12 +128,14 @@ export class JetStreamService implements JetStreamApi {
         else this.receive(inDomain, write);
       },
       refuse: (write, error) => this.receive(isDefaultWrite(write) ? withoutDomain : inDomain, write, error),
-      idle: async () => {
-        if (this.writesInFlight > 0) await new Promise<void>((resolve) => this.onWritesIdle.push(resolve));
-      },
+      progress: () => this.writes,
     };
     this.election = node && new ReceiverElection({ ...delivery, ...node, bus, logger, reception, subjects, sink });
     if (node === undefined) this.subscriptions.push(receiveOnEveryNode({ subjects, reception, sink }));
+  }
+
+  onMap(): void {
+    this.election?.onMap();
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -172,7 +174,7 @@ export class JetStreamService implements JetStreamApi {
       return;
     }
     this.inFlight++;
-    if (isWrite) this.writesInFlight++;
+    if (isWrite) this.writes.pending++;
     const isFlow = isPull(asked)
       ? payload.length <= maxPullRequestBytes
       : isFlowControl(asked) && payload.length === 0 && replyTo === undefined;
@@ -210,6 +212,7 @@ export class JetStreamService implements JetStreamApi {
       } finally {
         ticket?.leave();
       }
+      if (!isRead(asked)) this.writes.succeeded++;
       const queued = message && this.send(asked, replyTo, message);
       if (queued !== undefined) await queued;
     } catch (error) {
@@ -217,7 +220,7 @@ export class JetStreamService implements JetStreamApi {
       this.responder.refusals.note(error.code);
       await this.send(asked, replyTo, errorAnswer(asked, error));
     }
-    if (!isRead(asked) && --this.writesInFlight === 0) for (const resolve of this.onWritesIdle.splice(0)) resolve();
+    if (!isRead(asked)) this.writes.pending--;
     if (--this.inFlight === 0) this.onIdle();
   }
 

@@ -14,6 +14,7 @@ import {
   RingraftError,
   type Timer,
 } from '../../../base/index.js';
+import { leaderRankOf } from '../../../protocol/ring/index.js';
 import type { Bus, BusMessage, BusSubscription, LeafPort } from '../../../protocol/transport/index.js';
 import {
   allowsOneReceiver,
@@ -54,15 +55,33 @@ const contestedTicks = 4;
 const unsharingTicks = 4;
 /** A node that has replaced two receivers which cannot reach each other stays for this long. */
 const bridgingTicks = 120;
+/** While every node receives, a node looks for the first receiver this often. */
+const firstReceiverMs = 20;
 const maxRank = 8;
 const maxHeldMs = 5000;
 
 const changing = new RingraftError('NO_LEADER', 'the node that receives writes is changing: send the write again');
 
-export function receiveOnEveryNode(parts: Pick<ElectionParts, 'subjects' | 'reception' | 'sink'>): BusSubscription {
-  const { subjects, reception, sink } = parts;
+/** Lower is nearer to where the settings want leaders. */
+function distanceOf({ nodes, settings }: ClusterMap, id: NodeId): number {
+  const node = nodes.find((each) => each.id === id);
+  return node === undefined ? Number.POSITIVE_INFINITY : leaderRankOf(node, settings);
+}
+
+function byPreference(map: ClusterMap): readonly NodeId[] {
+  const { nodes, settings } = map;
+  const nearest = nodes.toSorted((one, other) => leaderRankOf(one, settings) - leaderRankOf(other, settings));
+  return [...new Set([leadingNodeOf(map) ?? [], successorOf(map) ?? [], nearest.map(({ id }) => id)].flat())];
+}
+
+/** Executes writes in no order, beside other nodes. */
+export function receiveOnEveryNode(
+  { subjects, reception, sink }: Pick<ElectionParts, 'subjects' | 'reception' | 'sink'>,
+  except: readonly string[] = [],
+): BusSubscription {
+  const execute = (message: BusMessage): void => sink.execute(message, undefined);
   return subjects.subscribeAll((subject, queue) =>
-    reception.subscribe('every-node', subject, queue, (message) => sink.execute(message, undefined)),
+    except.includes(subject) ? undefined : reception.subscribe('every-node', subject, queue, execute),
   );
 }
 
@@ -77,6 +96,8 @@ export class ReceiverElection {
   private polls: BusSubscription | undefined;
   /** Present while every node receives. */
   private shared: BusSubscription | undefined;
+  /** For the subjects that this node serves and the receiver does not, as during a change of the configuration. */
+  private uncovered: { readonly except: string; readonly subscription: BusSubscription } | undefined;
   /** The last report of another receiver. */
   private receiver: Report | undefined;
   /** The nodes that could take over, with the tick and the reply subject of their last poll. */
@@ -115,6 +136,11 @@ export class ReceiverElection {
 
   get isReceiver(): boolean {
     return this.intake?.phase === 'executing';
+  }
+
+  /** A new cluster's first writes follow closely on the map that allows one receiver. */
+  onMap(): void {
+    if (this.shared !== undefined && !this.isStopping && allowsOneReceiver(this.parts.map())) this.poll();
   }
 
   private tick(): void {
@@ -163,6 +189,7 @@ export class ReceiverElection {
     if (this.shared !== undefined) return;
     this.shared = receiveOnEveryNode(this.parts);
     this.receiver = undefined;
+    this.receiveUncovered(undefined);
     this.change(this.standby.standDown());
     if (this.intake !== undefined) this.resign(this.intake);
   }
@@ -183,21 +210,26 @@ export class ReceiverElection {
   /** The nodes that could take over, the best first. */
   private get successors(): readonly NodeId[] {
     const map = this.parts.map();
-    const preferred = new Set([leadingNodeOf(map) ?? [], successorOf(map) ?? [], map.nodes.map(({ id }) => id)].flat());
-    return [...preferred].filter((id) => this.ticks - (this.candidates.get(id)?.tick ?? -silentTicks) < silentTicks);
+    return byPreference(map).filter((id) => this.ticks - (this.candidates.get(id)?.tick ?? -silentTicks) < silentTicks);
   }
 
   /** How many ticks this node lets others go first. */
   private get rank(): number {
     const { map, nodeId } = this.parts;
     if (this.receiver === undefined ? this.shared === undefined : this.receiver.successor === nodeId) return 0;
-    const position = map().nodes.findIndex(({ id }) => id === nodeId);
+    const position = byPreference(map()).indexOf(nodeId);
+    if (this.receiver === undefined && position === 0) return 0;
     return 2 + (position < 0 ? maxRank : position % maxRank);
   }
 
   private get report(): Report {
     const { intake, parts } = this;
-    const own = { op: 'report', node: parts.nodeId, subjects: this.isEligible ? parts.subjects.size : 0 } as const;
+    const own = {
+      op: 'report',
+      node: parts.nodeId,
+      subjects: parts.subjects.all,
+      isEligible: this.isEligible,
+    } as const;
     if (intake === undefined || this.polls === undefined) return own;
     const { epoch, replaces, isEstablished } = intake;
     const server = parts.bus.serverOf?.('client');
@@ -218,7 +250,7 @@ export class ReceiverElection {
     if (replyTo === undefined || replyTo === this.inbox) return;
     const other = decode(payload);
     if (other?.op !== 'report') return;
-    if (other.subjects >= Math.max(1, subjects.size))
+    if (other.isEligible && subjects.all.every((subject) => other.subjects.includes(subject)))
       this.candidates.set(other.node, { tick: this.ticks, inbox: replyTo });
     else this.candidates.delete(other.node);
     bus.publish('client', replyTo, encode(this.report));
@@ -229,6 +261,7 @@ export class ReceiverElection {
     const other = decode(payload);
     if (other?.op === 'report') this.onReport(other);
     else if (noResponders && this.ticks - this.heardTick >= this.rank) this.claim('absent');
+    else if (noResponders && this.shared !== undefined) this.parts.clock.after(firstReceiverMs, () => this.onMap());
   }
 
   private onReport(other: Report): void {
@@ -245,11 +278,13 @@ export class ReceiverElection {
     }
   }
 
-  private follow({ successor, server }: Report): void {
+  private follow({ successor, server, subjects }: Report): void {
     const { nodeId, leaf, map } = this.parts;
     // The receiver is alive, and may have executed later writes.
     this.rejectHeld();
-    if (this.changes.size === 0) this.stopSharing();
+    const isSettled = this.changes.size === 0;
+    this.receiveUncovered(subjects);
+    if (isSettled) this.stopSharing();
     if (successor !== nodeId || this.isStopping) {
       void this.standby.standDown();
       return;
@@ -257,6 +292,14 @@ export class ReceiverElection {
     // With packed leaders, the reception moves the link.
     if (server !== undefined && leadingNodeOf(map()) === undefined) leaf?.follow(server);
     this.standby.standBehind(server);
+  }
+
+  /** `covered` are the subjects of another receiver, if there is one. */
+  private receiveUncovered(covered: readonly string[] | undefined): void {
+    if (this.uncovered?.except === covered?.join()) return;
+    const former = this.uncovered?.subscription;
+    this.uncovered = covered && { except: covered.join(), subscription: receiveOnEveryNode(this.parts, covered) };
+    if (former !== undefined) this.change(former.drain());
   }
 
   private watchReceiver(): void {
@@ -267,12 +310,13 @@ export class ReceiverElection {
   }
 
   private maintain(intake: Intake): void {
-    const { map, reception } = this.parts;
+    const { map, nodeId, reception } = this.parts;
     intake.maintain(reception.outvotingWeight);
     const [next] = this.successors;
     if (next === undefined || this.changes.size > 0 || this.isStopping) return;
-    const isBetter = next === leadingNodeOf(map()) && this.ticks >= this.staysUntilTick;
-    if (isBetter || !this.isEligible) this.change(this.giveTo(next, intake));
+    const leading = leadingNodeOf(map());
+    const isBetter = leading === undefined ? distanceOf(map(), next) < distanceOf(map(), nodeId) : next === leading;
+    if ((isBetter && this.ticks >= this.staysUntilTick) || !this.isEligible) this.change(this.giveTo(next, intake));
   }
 
   private open(replaces?: number): Intake {
@@ -281,6 +325,8 @@ export class ReceiverElection {
     this.highestEpoch = Math.max(this.highestEpoch + 1, (replaces ?? 0) + 1, Math.floor(parts.clock.wallMs()));
     const onFenced = (intake: Intake, epoch: number): void => {
       this.highestEpoch = Math.max(this.highestEpoch, epoch);
+      // The fence may be from a receiver that has since resigned. This node then claims again at once.
+      if (this.intake === intake) this.receiver = undefined;
       this.resign(intake);
     };
     this.intake = new Intake({ ...parts, held, arrived, reject, onFenced }, this.highestEpoch, replaces);
@@ -323,6 +369,7 @@ export class ReceiverElection {
     if (this.intake !== intake) return;
     intake.begin();
     this.receiver = undefined;
+    this.receiveUncovered(undefined);
     this.stopSharing();
     this.parts.logger.info({ epoch: intake.epoch, former }, 'this node receives the JetStream writes');
   }
@@ -373,6 +420,7 @@ export class ReceiverElection {
     this.polls?.unsubscribe();
     this.polls = undefined;
     this.responses.unsubscribe();
+    this.receiveUncovered(undefined);
     await Promise.all([this.intake?.leave(), this.shared?.drain(), this.standby.standDown(), ...this.changes]);
     this.intake?.close();
     this.intake = undefined;

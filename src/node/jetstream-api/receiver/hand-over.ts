@@ -7,7 +7,7 @@
  *
  * Each step is repeated until it has a response. If a node falls silent, the other goes on as in a failover.
  */
-import type { Clock, NodeId, Timer } from '../../../base/index.js';
+import { type Clock, type NodeId, pause, type Timer } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import { handOverSubject } from '../../../protocol/wire/index.js';
 import { receiveForwarded } from './forwarding.js';
@@ -37,6 +37,8 @@ type Offer = {
 const repeatMs = 100;
 /** Silence is counted in repetitions rather than time, so that a pause of this process does not count. */
 const maxRepetitions = 20;
+const progressEveryMs = 10;
+const maxChecksWithoutProgress = 150;
 
 export class HandOver {
   private readonly subscription: BusSubscription;
@@ -109,10 +111,20 @@ export class HandOver {
   private async release(offer: Offer, respond: (response: Response) => void): Promise<void> {
     offer.isReleasing = true;
     await offer.intake.leave();
-    await this.parts.sink.idle();
+    await this.finishWrites();
     this.releasedEpoch = offer.intake.epoch;
     respond('yes');
     offer.end(true);
+  }
+
+  /** Does not wait for writes that are stuck. The successor's fence makes them fail, so they overtake nothing. */
+  private async finishWrites(): Promise<void> {
+    const { clock, sink } = this.parts;
+    for (let stalled = 0; sink.progress().pending > 0 && stalled < maxChecksWithoutProgress; stalled++) {
+      const { succeeded } = sink.progress();
+      await pause(clock, progressEveryMs);
+      if (sink.progress().succeeded > succeeded) stalled = 0;
+    }
   }
 
   private ask(node: NodeId, op: Step['op'], epoch: number): Promise<boolean> {

@@ -18,8 +18,8 @@ import type { WriteSubjects } from './write-subjects.js';
 export type WriteSink = {
   execute(message: BusMessage, arrival: Arrival | undefined): void;
   refuse(message: BusMessage, error: RingraftError): void;
-  /** Resolves when no write is queued or in flight. */
-  idle(): Promise<void>;
+  /** How many writes are queued or in flight, and how many have ended without an error of the store. */
+  progress(): { readonly pending: number; readonly succeeded: number };
 };
 
 export type IntakeParts = {

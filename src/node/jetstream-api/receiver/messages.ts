@@ -6,8 +6,10 @@ import { isCount, isFlag, isText, optional, parseRequest, required } from '../..
 export type Report = {
   readonly op: 'report';
   readonly node: NodeId;
-  /** The number of subjects that the node could take over. It is 0 if the node should not become the receiver. */
-  readonly subjects: number;
+  /** The subjects of the writes that the node is configured to serve. */
+  readonly subjects: readonly string[];
+  /** Whether the node would take over. */
+  readonly isEligible: boolean;
   /** This field and those below are present if the node is a receiver. */
   readonly epoch?: number;
   /** The epoch that it has taken over in a hand-over. */
@@ -28,7 +30,8 @@ const step = { node, epoch: required('a whole number', isCount) };
 const checks = {
   report: {
     node,
-    subjects: required('a whole number', isCount),
+    subjects: required('a list of subjects', (value) => Array.isArray(value) && value.every(isText)),
+    isEligible: required('true or false', isFlag),
     epoch,
     replaces: epoch,
     isEstablished: optional('true or false', isFlag),

@@ -24,6 +24,7 @@ export class ReorderBuffer {
   private readonly slots = new Map<number, Slot>();
   private readonly emptySlots = new Map<string, Slot[]>();
   private first = 0;
+  private filled = 0;
   private isStarted = false;
   private timer: Timer | undefined;
 
@@ -34,13 +35,13 @@ export class ReorderBuffer {
 
   /** Takes a copy from the tap. */
   reserve(copy: BusMessage): void {
+    if (this.isStarted && this.slots.size >= maxSlots) this.shift();
     if (this.slots.size >= maxSlots) return;
     const slot = { identity: identityOf(copy), reservedMs: this.clock.nowMs() };
     this.slots.set(this.first + this.slots.size, slot);
     const same = this.emptySlots.get(slot.identity);
     if (same === undefined) this.emptySlots.set(slot.identity, [slot]);
     else same.push(slot);
-    if (this.isStarted) this.expireLater();
   }
 
   /** Starts delivering. A held write without a slot is older than the tap, unless slots ran out: those are returned. */
@@ -73,8 +74,10 @@ export class ReorderBuffer {
 
   private place(write: ArrivedWrite): boolean {
     const slot = this.takeEmptySlot(identityOf(write.message), 'pop');
-    if (slot !== undefined) slot.write = write;
-    return slot !== undefined;
+    if (slot === undefined) return false;
+    slot.write = write;
+    this.filled++;
+    return true;
   }
 
   private takeEmptySlot(identity: string, end: 'pop' | 'shift'): Slot | undefined {
@@ -83,17 +86,30 @@ export class ReorderBuffer {
     return same?.[end]();
   }
 
-  /** Delivers up to the first empty slot that was reserved after `expiredMs`. */
+  /**
+   * Delivers up to the first empty slot that was reserved after `expiredMs`. A slot that delays no write stays, because a
+   * large value may take long to follow its copy.
+   */
   private advance(expiredMs: number): void {
-    for (let slot = this.slots.get(this.first); slot !== undefined; slot = this.slots.get(this.first)) {
-      if (slot.write === undefined && slot.reservedMs > expiredMs) {
+    while (this.filled > 0) {
+      const { write, reservedMs } = this.slots.get(this.first) as Slot;
+      if (write === undefined && reservedMs > expiredMs) {
         this.expireLater();
         return;
       }
-      this.slots.delete(this.first++);
-      if (slot.write === undefined) this.takeEmptySlot(slot.identity, 'shift');
-      else this.deliver(slot.write);
+      this.shift();
     }
+  }
+
+  private shift(): void {
+    const { write, identity } = this.slots.get(this.first) as Slot;
+    this.slots.delete(this.first++);
+    if (write === undefined) {
+      this.takeEmptySlot(identity, 'shift');
+      return;
+    }
+    this.filled--;
+    this.deliver(write);
   }
 
   private expireLater(): void {

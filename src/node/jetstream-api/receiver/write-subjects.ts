@@ -1,14 +1,14 @@
 /** The subjects of JetStream writes. They can change while a node subscribes to them, as the default subjects do. */
 import type { BusSubscription } from '../../../protocol/transport/index.js';
 
-type Subscribe = (subject: string, queue: string) => BusSubscription;
+type Subscribe = (subject: string, queue: string) => BusSubscription | undefined;
 
 export class WriteSubjects {
   private readonly queues = new Map<string, string>();
-  private readonly subscribers = new Map<Subscribe, Map<string, BusSubscription>>();
+  private readonly subscribers = new Map<Subscribe, Map<string, BusSubscription | undefined>>();
 
-  get size(): number {
-    return this.queues.size;
+  get all(): readonly string[] {
+    return [...this.queues.keys()];
   }
 
   add(subject: string, queue: string): void {
@@ -28,11 +28,12 @@ export class WriteSubjects {
   subscribeAll(subscribe: Subscribe): BusSubscription {
     const open = new Map([...this.queues].map(([subject, queue]) => [subject, subscribe(subject, queue)]));
     this.subscribers.set(subscribe, open);
-    const take = () => (this.subscribers.delete(subscribe) ? [...open.values()] : []);
+    const take = () =>
+      this.subscribers.delete(subscribe) ? [...open.values()].filter((each) => each !== undefined) : [];
     let drained: Promise<unknown> | undefined;
     return {
       get refusal() {
-        return [...open.values()].find(({ refusal }) => refusal !== undefined)?.refusal;
+        return [...open.values()].find((each) => each?.refusal !== undefined)?.refusal;
       },
       unsubscribe() {
         for (const subscription of take()) subscription.unsubscribe();

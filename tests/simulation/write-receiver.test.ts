@@ -59,6 +59,7 @@ async function start(seed: number, hasLeaf: boolean) {
       },
       refuse: () => {},
       progress: () => writes,
+      isBusy: () => false,
     };
   }
 
@@ -261,4 +262,12 @@ test('a write may follow its copy slowly, but is refused once a later write has 
   await world.runUntil(600);
   t.false(add('passed'));
   t.deepEqual(delivered, ['slow', 'third', 'fourth']);
+});
+
+test('a receiver whose polls wait behind a burst is not replaced', async (t) => {
+  const { network, nodes, run, outcome } = await start(1, false);
+  nodes[0].sink.isBusy = () => true;
+  network.watch = ({ to }) => to !== 'n1';
+  await run(5000);
+  t.deepEqual((await outcome()).receivers, ['n1']);
 });

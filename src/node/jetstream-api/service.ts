@@ -129,6 +129,7 @@ export class JetStreamService implements JetStreamApi {
       },
       refuse: (write, error) => this.receive(isDefaultWrite(write) ? withoutDomain : inDomain, write, error),
       progress: () => this.writes,
+      isBusy: () => responder.admission.load > 0,
     };
     this.election = node && new ReceiverElection({ ...delivery, ...node, bus, logger, reception, subjects, sink });
     if (node === undefined) this.subscriptions.push(receiveOnEveryNode({ subjects, reception, sink }));

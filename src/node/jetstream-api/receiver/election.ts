@@ -245,6 +245,10 @@ export class ReceiverElection {
     this.send(encode(this.report));
   }
 
+  private announce(): void {
+    for (const { inbox } of this.candidates.values()) this.parts.bus.publish('client', inbox, encode(this.report));
+  }
+
   private onPoll({ payload, replyTo }: BusMessage): void {
     const { bus, subjects } = this.parts;
     if (replyTo === undefined || replyTo === this.inbox) return;
@@ -312,6 +316,8 @@ export class ReceiverElection {
   private maintain(intake: Intake): void {
     const { map, nodeId, reception } = this.parts;
     intake.maintain(reception.outvotingWeight);
+    // Polls can wait in the socket for seconds behind a burst.
+    if (this.parts.sink.isBusy()) this.announce();
     const [next] = this.successors;
     if (next === undefined || this.changes.size > 0 || this.isStopping) return;
     const leading = leadingNodeOf(map());
@@ -377,7 +383,7 @@ export class ReceiverElection {
   private async giveTo(successor: NodeId, intake: Intake): Promise<void> {
     this.invited = successor;
     // A standby on a third node would get some of the writes in flight when this node leaves the queue group.
-    for (const { inbox } of this.candidates.values()) this.parts.bus.publish('client', inbox, encode(this.report));
+    this.announce();
     await this.handOver.giveTo(successor, intake);
     this.invited = undefined;
     if (intake.phase === 'executing') this.candidates.delete(successor);

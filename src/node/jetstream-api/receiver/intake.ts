@@ -20,6 +20,8 @@ export type WriteSink = {
   refuse(message: BusMessage, error: RingraftError): void;
   /** How many writes are queued or in flight, and how many have ended without an error of the store. */
   progress(): { readonly pending: number; readonly succeeded: number };
+  /** Whether the node is serving requests of any kind. */
+  isBusy(): boolean;
 };
 
 export type IntakeParts = {

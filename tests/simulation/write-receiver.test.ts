@@ -265,9 +265,9 @@ test('a write may follow its copy slowly, but is refused once a later write has 
 });
 
 test('a receiver whose polls wait behind a burst is not replaced', async (t) => {
-  const { network, nodes, run, outcome } = await start(1, false);
+  const { network, nodes, stream, outcome } = await start(1, false);
   nodes[0].sink.isBusy = () => true;
-  network.watch = ({ to }) => to !== 'n1';
-  await run(5000);
-  t.deepEqual((await outcome()).receivers, ['n1']);
+  network.watch = ({ from, to }) => to !== 'n1' || from === 'client';
+  await stream(3000);
+  t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] });
 });

@@ -118,8 +118,10 @@ export class JetStreamService implements JetStreamApi {
     if (defaults !== undefined) this.subscriptions.push(defaults);
     if (domain !== undefined) {
       warnOfSameDomain(bus, domain, logger);
-      this.subscribeInDomain(reception, jetStreamRoot(domain), (message) => this.receive(inDomain, message));
-      subjects.add(`${jetStreamRoot(domain)}$KV.>`, queueGroup);
+      const root = jetStreamRoot(domain);
+      const handleOther = (message: BusMessage): void => this.receive(inDomain, message);
+      this.subscribeInDomain(reception, root, handleOther);
+      subjects.add(`${root}$KV.>`, queueGroup, { subject: `${root}>`, handleOther });
     }
     const sink: WriteSink = {
       execute: (message, arrival) => {
@@ -143,11 +145,11 @@ export class JetStreamService implements JetStreamApi {
     return { jetstreamReceiver: Number(this.election?.isReceiver === true) };
   }
 
-  /** NATS cannot subtract the writes from a wildcard, so the other parts of the API are listed. */
+  /** NATS cannot subtract the writes from a wildcard, so the parts that every node serves are listed. */
   private subscribeInDomain(reception: Reception, root: string, handle: (message: BusMessage) => void): void {
     const getsOf = (bucket: string) => ['', '.>'].map((rest) => `${root}DIRECT.GET.${streamOf(bucket)}${rest}`);
     this.subscriptions.push(reception.subscribe('receiver', `${root}DIRECT.>`, queueGroup, handle, getsOf));
-    for (const rest of ['*', 'STREAM.>', 'CONSUMER.>', 'ACCOUNT.>', 'META.>', 'SERVER.>'])
+    for (const rest of ['INFO', 'STREAM.>', 'CONSUMER.>'])
       this.subscriptions.push(reception.subscribe('every-node', root + rest, queueGroup, handle));
   }
 

@@ -80,9 +80,10 @@ export function receiveOnEveryNode(
   except: readonly string[] = [],
 ): BusSubscription {
   const execute = (message: BusMessage): void => sink.execute(message, undefined);
-  return subjects.subscribeAll((subject, queue) =>
-    except.includes(subject) ? undefined : reception.subscribe('every-node', subject, queue, execute),
-  );
+  return subjects.subscribeAll((subject, queue) => {
+    const [pattern, handle] = subjects.widen(subject, execute);
+    return except.includes(subject) ? undefined : reception.subscribe('every-node', pattern, queue, handle);
+  });
 }
 
 export class ReceiverElection {

@@ -87,7 +87,7 @@ export class Intake implements Tenure {
     const { member, parts } = this;
     if (member?.weight === weight || this.leaving !== undefined) return;
     const subscription = parts.subjects.subscribeAll((subject, queue) =>
-      parts.bus.subscribe('client', subject, this.receive, { queue, weight }),
+      parts.bus.subscribe('client', ...parts.subjects.widen(subject, this.receive), { queue, weight }),
     );
     this.member = { subscription, weight };
     void member?.subscription.drain();

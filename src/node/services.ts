@@ -136,6 +136,7 @@ function receptionOf({ config, bus, clock, logger, host }: Context, leaf: LeafPo
   const reception = new NodeReception({
     ...{ bus, leaf, clock, logger, cluster, nodeId },
     map: () => host.maps.current,
+    ticks: host.ticks,
     hears: (node) => host.hears(node),
     leaderOf: (shard) => host.homes.leaderOf(shard),
     hasStrays: () => host.hasStrays(),

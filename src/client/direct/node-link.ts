@@ -37,7 +37,7 @@ export class NodeLink<Queued = unknown> {
   answerMs = 0;
   /** The latency of reads at level `one`, which the node answers on its own. */
   readonly readTime = new LatencyEstimate();
-  /** For the page requests of scans, finds and counts. */
+  /** @internal For the page requests of scans, finds and counts. */
   readonly pageSlots = new Slots(maxPageRequests);
   /**
    * The offset of the node's wall clock from this client's monotonic clock; undefined until the node reports its time.

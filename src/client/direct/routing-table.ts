@@ -27,7 +27,7 @@ import type { PendingOperation } from './pending-operation.js';
 
 export type ShardRoute = {
   readonly id: ShardId;
-  /** The shard that holds the sessions for these keys. Until a split is done, that may still be the original shard. */
+  /** @internal The shard with the sessions for these keys. Until a split is done, that may be the original shard. */
   readonly sessionShard: ShardId;
   readonly arcStart: number;
   readonly arcEnd: number;

@@ -14,6 +14,8 @@ import type { Clock, Timer } from '../../base/index.js';
 import type { LocalChannel } from '../../protocol/transport/index.js';
 
 const manyInFlight = 8;
+/** With spread leaders a local operation is soon followed by a remote one, and the node's turn would be wasted. */
+const minLocalRun = 8;
 /** Send once this share of the in-flight operations is queued, since there are few left to wait for. */
 const enoughPart = 2 / 3;
 /** The maximum interval between sends, as a multiple of the response time, clamped to the bounds below. */
@@ -36,6 +38,8 @@ export class SendPacing {
   private isNodeTurnWaiting = false;
   /** Whether the local node leads the shards of all queued operations. */
   private areAllLocal = true;
+  /** How many operations in a row have had a local leader. */
+  private localRun = minLocalRun;
   private timer: Timer | undefined;
 
   constructor(
@@ -48,7 +52,8 @@ export class SendPacing {
   /** Schedules a call of `send`. All requests until then share that call. */
   request(isLeaderLocal = false): void {
     const { node } = this;
-    if (isLeaderLocal && this.areAllLocal && node?.beforeTurn !== undefined && node.isOpen) {
+    this.localRun = isLeaderLocal ? Math.min(this.localRun + 1, minLocalRun) : 0;
+    if (this.localRun === minLocalRun && this.areAllLocal && node?.beforeTurn !== undefined && node.isOpen) {
       if (!this.isNodeTurnWaiting) node.beforeTurn(this.onNodeTurn);
       this.isNodeTurnWaiting = true;
       return;

@@ -139,6 +139,11 @@ export class Host {
     return host;
   }
 
+  /** Coarse timers for periodic work outside the host. They end with the host. */
+  get ticks(): Pick<Clock, 'after'> {
+    return this.components.ticker;
+  }
+
   /** Includes the group in the next turn, after code outside the host has changed it. */
   wake(group: Group): void {
     this.groups.mark(group);

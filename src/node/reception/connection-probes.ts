@@ -7,10 +7,10 @@
  * 1. Silence is counted in probes and not in time, so a node that was stalled itself suspects no other.
  * 2. In a healthy cluster a node probes only the connection that it relies on, and one other node per round.
  */
-import type { NodeId } from '../../base/index.js';
+import { emptyBytes, type NodeId } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { receptionSubject } from '../../protocol/wire/index.js';
-import { decodePresence, encodePresence, type Presence } from './presence.js';
+import { decodePresence, decodeShortProbe, encodePresence, encodeShortProbe, type Presence } from './presence.js';
 
 export type ConnectionProbesParts = {
   readonly bus: Bus;
@@ -104,11 +104,12 @@ export class ConnectionProbes {
     for (const each of this.connections.values()) {
       const { node, connection, role } = each.presence;
       const isSuspect = !hears(node) || !this.isLatest(each.presence);
-      const isWatched = node === inTurn || role === 'leaving' || connection === own().reliesOn;
-      if (!isSuspect && !isWatched && each.unanswered === 0) continue;
+      const isRoutine = !isSuspect && role !== 'leaving' && connection !== own().reliesOn && each.unanswered === 0;
+      if (isRoutine && node !== inTurn) continue;
       each.isSilent ||= each.unanswered >= (isSuspect ? maxUnansweredIfSuspect : maxUnanswered);
       each.unanswered++;
-      this.probe(node, connection);
+      const isInformed = isRoutine && each.seen === own().version;
+      this.probe(node, connection, isInformed ? encodeShortProbe(each.presence) : undefined);
     }
     if (!isRound) return;
     const silent = this.where(({ isSilent }) => isSilent);
@@ -122,19 +123,31 @@ export class ConnectionProbes {
     this.announce(others.filter((node) => !found.has(node) && (hears(node) || node === inTurn)));
   }
 
-  private probe(node: NodeId, connection?: string): void {
+  private probe(node: NodeId, connection?: string, short?: Buffer): void {
     const { bus, cluster, own } = this.parts;
     if (!bus.isConnected('client')) return;
     const replyTo = `${this.inbox}.${connection ?? 'any'}`;
-    bus.publish('client', receptionSubject(cluster, node, connection), encodePresence({ from: own() }), { replyTo });
+    bus.publish('client', receptionSubject(cluster, node, connection), short ?? encodePresence({ from: own() }), {
+      replyTo,
+    });
   }
 
   private receive({ subject, payload, replyTo, noResponders }: BusMessage): void {
-    const { bus, own, onChange } = this.parts;
+    const { own, onChange } = this.parts;
     this.delivered = own();
     if (noResponders) {
       this.unansweredControls = 0;
       if (this.forget(subject.slice(this.inbox.length + 1))) onChange();
+      return;
+    }
+    if (payload.length === 0) {
+      const known = this.connections.get(subject.slice(this.inbox.length + 1));
+      if (known !== undefined && this.hear(known.presence, known.seen)) onChange();
+      return;
+    }
+    const knownVersion = decodeShortProbe(payload);
+    if (knownVersion !== undefined) {
+      this.respond(replyTo, 0, knownVersion);
       return;
     }
     const message = decodePresence(payload);
@@ -142,9 +155,15 @@ export class ConnectionProbes {
     const { from, seen, silent = [] } = message;
     for (const presence of silent) if (presence.connection !== own().connection) this.add(presence);
     if (this.hear(from, seen)) onChange();
+    this.respond(replyTo, from.version);
+  }
+
+  private respond(replyTo: string | undefined, seen: number, knownVersion?: number): void {
     if (replyTo === undefined) return;
-    const response = { from: own(), seen: from.version, silent: this.silent.slice(-maxSilent) };
-    bus.publish('client', replyTo, encodePresence(response));
+    const { bus, own } = this.parts;
+    const silent = this.silent.slice(-maxSilent);
+    const isKnown = knownVersion === own().version && silent.length === 0;
+    bus.publish('client', replyTo, isKnown ? emptyBytes : encodePresence({ from: own(), seen, silent }));
   }
 
   /** Returns whether the message told anything new. Only a response proves that the connection receives. */

@@ -31,6 +31,8 @@ export type NodeReceptionParts = ClusterView & {
   readonly bus: Bus;
   readonly leaf: LeafPort | undefined;
   readonly clock: Clock;
+  /** Schedules the periodic work. The default is `clock`. */
+  readonly ticks?: Pick<Clock, 'after'>;
   readonly logger: Logger;
   readonly cluster: string;
   readonly nodeId: NodeId;
@@ -164,8 +166,8 @@ export class NodeReception implements Reception {
   }
 
   private tick(): void {
-    const { bus, clock, nodeId } = this.parts;
-    this.timer = clock.after(tickMs, () => this.tick());
+    const { bus, clock, ticks = clock, nodeId } = this.parts;
+    this.timer = ticks.after(tickMs, () => this.tick());
     if (!this.isActive) return;
     this.ticks++;
     const map = this.parts.map();

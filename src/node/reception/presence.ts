@@ -59,3 +59,15 @@ export function decodePresence(payload: Buffer): PresenceMessage | undefined {
     return undefined;
   }
 }
+
+/** A routine probe is only the version that the prober knows. If that is current, the response is empty. */
+const shortProbeBytes = 4;
+
+export function encodeShortProbe({ version }: Presence): Buffer {
+  const payload = Buffer.allocUnsafe(shortProbeBytes);
+  payload.writeUInt32BE(version >>> 0);
+  return payload;
+}
+
+export const decodeShortProbe = (payload: Buffer): number | undefined =>
+  payload.length === shortProbeBytes ? payload.readUInt32BE() : undefined;

@@ -28,6 +28,7 @@ export class Ticker {
   private tickedMs = Number.NEGATIVE_INFINITY;
   private dueMs: number | undefined;
   private recent = { ticks: 0, lateMs: 0 };
+  private readonly alarms = new Set<{ readonly dueMs: number; readonly action: () => void }>();
   private readonly lateness = new LatencyCounts();
 
   constructor(private readonly parts: TickerParts) {}
@@ -43,6 +44,13 @@ export class Ticker {
   /** Schedules the next tick at the short interval, because an event may have woken quiescent groups. */
   hasten(): void {
     this.arm(tickMs);
+  }
+
+  /** Runs `action` in the first tick after the delay. Unlike a timer, that does not wake the process once more. */
+  after(delayMs: number, action: () => void): Timer {
+    const alarm = { dueMs: this.parts.clock.nowMs() + delayMs, action };
+    this.alarms.add(alarm);
+    return { cancel: () => void this.alarms.delete(alarm) };
   }
 
   /** The event loop lag: how late each tick ran. */
@@ -71,12 +79,20 @@ export class Ticker {
       if (this.dueMs !== undefined) this.lateness.note(momentOf(this.dueMs), momentOf(nowMs));
       this.recent.ticks++;
       this.recent.lateMs += Math.max(0, nowMs - (this.dueMs ?? nowMs));
+      if (this.alarms.size > 0) this.runAlarms(nowMs);
       isQuiet = this.tickGroups(nowMs);
       for (const duty of duties) duty.check(nowMs);
       peers.slowDown(isQuiet ? quietKeepalives : 1);
       if (peers.isKeepaliveDue(nowMs)) groups.schedule();
     });
     if (!groups.hasEnded) this.arm(isQuiet ? quietTickMs : tickMs);
+  }
+
+  private runAlarms(nowMs: number): void {
+    const hasJumpedBack = nowMs < this.tickedMs;
+    for (const alarm of [...this.alarms]) {
+      if ((alarm.dueMs <= nowMs || hasJumpedBack) && this.alarms.delete(alarm)) alarm.action();
+    }
   }
 
   /** Ticks the groups that are due. Returns whether all groups are quiescent. */

@@ -151,12 +151,14 @@ test('nothing is sent after pacing has stopped', async (t) => {
   t.is(sent.length, 1);
 });
 
-test('operations with a local leader wait only together with one for another node', async (t) => {
+test('operations with a local leader wait together with one for another node, and until eight in a row were local', async (t) => {
   const { clock, sent, call } = pacingOf(100);
-  for (const turn of [[false], [true], [true, false], [true]]) {
+  for (const turn of [[true], [false], [true, false], [true]]) {
     for (const isLeaderLocal of turn) call(1, isLeaderLocal);
     await clock.advance(0);
   }
+  await clock.advance(1);
+  for (let local = 1; local < 8; local++) call(1, true);
   await clock.advance(1);
   call(2, true);
   await clock.advance(0);
@@ -164,7 +166,8 @@ test('operations with a local leader wait only together with one for another nod
     { atMs: 0, count: 1 },
     { atMs: 0, count: 1 },
     { atMs: 1, count: 3 },
-    { atMs: 1, count: 2 },
+    { atMs: 2, count: 7 },
+    { atMs: 2, count: 2 },
   ]);
 });
 

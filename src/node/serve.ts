@@ -17,7 +17,14 @@ import { connectForChanges, remoteOf } from '../client/connection/index.js';
 import { connectClient } from '../client/direct/index.js';
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
-import { type Bus, CredentialWatch, LeafLink, LeafPortWatch, movableLanesOf } from '../protocol/transport/index.js';
+import {
+  type Bus,
+  CredentialWatch,
+  LeafLink,
+  LeafPortWatch,
+  movableLanesOf,
+  routeWatcherOf,
+} from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
 import type { WaitingEngine } from '../storage/engine/index.js';
 import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
@@ -156,6 +163,7 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
     random: systemRandom,
     connectRemote: (from, onFailing) => connectForChanges(remoteOf(config, from), onFailing),
     connectLeaf: () => connectLeaf(connected),
+    watchRoutes: routeWatcherOf(bus),
   };
   services = await startServices(host, ports, { ...config, nodeId, version, admission: memory.service });
   if (services === undefined) return;

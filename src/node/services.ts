@@ -13,7 +13,7 @@ import {
 import { connectClient } from '../client/direct/index.js';
 import { MirrorKeeper, type MirrorKeeperParts, OtherSites } from '../client/mirror/index.js';
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
-import type { Bus, LeafPort } from '../protocol/transport/index.js';
+import type { Bus, LeafPort, WatchRoutes } from '../protocol/transport/index.js';
 import { type ServiceOptions, startService, usualLimits, warnOfStreams } from './api/index.js';
 import { startJetStream } from './jetstream-api/index.js';
 import type { Host } from './multiraft/index.js';
@@ -40,6 +40,7 @@ export type ServicePorts = {
   readonly connectRemote: MirrorKeeperParts['connect'];
   /** Called once. Without a leaf connection, the node is no standby, and the JetStream API refuses consumers. */
   readonly connectLeaf?: () => LeafPort | undefined;
+  readonly watchRoutes?: WatchRoutes | undefined;
   readonly tracer?: ServiceOptions['tracer'];
 };
 
@@ -131,10 +132,11 @@ function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, hos
   return watches;
 }
 
-function receptionOf({ config, bus, clock, logger, host }: Context, leaf: LeafPort | undefined): NodeReception {
+function receptionOf(context: Context, leaf: LeafPort | undefined): NodeReception {
+  const { config, bus, watchRoutes, clock, logger, host } = context;
   const { cluster, nodeId } = config;
   const reception = new NodeReception({
-    ...{ bus, leaf, clock, logger, cluster, nodeId },
+    ...{ bus, leaf, watchRoutes, clock, logger, cluster, nodeId },
     map: () => host.maps.current,
     ticks: host.ticks,
     hears: (node) => host.hears(node),

@@ -3,7 +3,9 @@ import { RingraftError } from '../../src/base/index.js';
 import type { Host } from '../../src/node/multiraft/index.js';
 import { type ServicePorts, type Services, type ServicesConfig, startServices } from '../../src/node/services.js';
 
-export type ServiceSettings = Partial<ServicesConfig & Pick<ServicePorts, 'connectRemote' | 'connectLeaf'>>;
+export type ServiceSettings = Partial<
+  ServicesConfig & Pick<ServicePorts, 'connectRemote' | 'connectLeaf' | 'watchRoutes'>
+>;
 
 export class NodeServices {
   private readonly stopping = new AbortController();

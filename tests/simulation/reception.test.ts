@@ -23,7 +23,9 @@ const unknownBucket = 'kv.get.unknown.k';
 
 class Story {
   isDropped: (passage: Passage) => boolean = () => false;
-  private readonly bus: Endpoint;
+  /** The node whose route watch reports a cut. */
+  seesCutRoute: string | undefined;
+  readonly bus: Endpoint;
   private readonly responses = new Map<string, { node: string; error: string | undefined }>();
   private sent = 0;
 
@@ -55,7 +57,8 @@ class Story {
     const { s } = this;
     await s.until(() => node.services !== undefined, 10_000, 'the node starts');
     const connectLeaf = () => (this.hasLeaf ? new SimLeaf(s.cluster.network, node.endpoint as Endpoint) : undefined);
-    await s.wait(Promise.resolve(node.services?.start({ connectLeaf })));
+    const watchRoutes = () => ({ hasCutRoute: () => this.seesCutRoute === node.id, close: () => {} });
+    await s.wait(Promise.resolve(node.services?.start({ connectLeaf, watchRoutes })));
   }
 
   get leading(): SimNode {
@@ -220,7 +223,7 @@ test(
       await story.serve(node);
       await s.run(1000);
     }
-    await story.use([unknownBucket], 500);
+    await story.use([unknownBucket], 1500);
     t.is(story.weight, 1 + 16 + 3 * 128);
   }),
 );
@@ -299,5 +302,60 @@ test(
     story.isDropped = ({ message }) => message.subject.includes('.reception.') && ++probes < 0;
     await s.run(1000);
     t.true(probes >= 16 && probes <= 5 + 4 * 4, `${probes} probes`);
+  }),
+);
+
+test(
+  'a receiver whose probes wait behind a burst keeps its standbys, and is outvoted once it freezes',
+  clusterScenario(packed, async (t, s) => {
+    const story = await new Story(s).begin();
+    const { id, endpoint, life } = story.leading;
+    (endpoint as Endpoint).flush = () => new Promise(() => {});
+    story.isDropped = ({ to, lane }) => to === id && lane === 'client';
+    await s.world.runUntil(s.world.nowMs + 4000, () => story.weight > 1);
+    t.is(story.weight, 1);
+    life?.pause();
+    await story.use([unknownBucket], 2000);
+    // The receiver's server may hold the subscriptions of both standbys too.
+    t.is(story.weight, 1 + 3 * 32);
+  }),
+);
+
+test(
+  "nodes that stall in turn do not raise each other's weights",
+  clusterScenario(optionsFor('spread'), async (t, s) => {
+    const story = await new Story(s, false).begin();
+    for (const { life } of s.cluster.founders) {
+      life?.pause();
+      await story.use([unknownBucket], 1800);
+      life?.resume();
+      await story.use([unknownBucket], 300);
+    }
+    t.is(story.weight, 1 + 2 * 32);
+  }),
+);
+
+test(
+  'beside a wildcard subscriber a node that has stopped is not outvoted',
+  clusterScenario(optionsFor('spread'), async (t, s) => {
+    const story = await new Story(s, false).begin();
+    story.bus.subscribe('client', '_kv.>', () => {});
+    await s.wait(s.node('n3').stop());
+    await story.use([unknownBucket], 2500);
+    t.is(story.weight, 2);
+  }),
+);
+
+test(
+  'a standby receives while its route watch finds a server that the receiver does not reach',
+  clusterScenario(packed, async (t, s) => {
+    const story = await new Story(s).begin();
+    const { id } = story.others[0] as SimNode;
+    story.seesCutRoute = id;
+    await s.run(500);
+    t.deepEqual(await story.responders(), [story.leading.id, id].sort());
+    t.regex(story.receivers.message, new RegExp(`${id} cannot stand by: a nats-server has no working route`));
+    story.seesCutRoute = undefined;
+    await story.untilOneReceiver();
   }),
 );

@@ -6,6 +6,7 @@
  * Invariants:
  * 1. Silence is counted in probes and not in time, so a node that was stalled itself suspects no other.
  * 2. In a healthy cluster a node probes only the connection that it relies on, and one other node per round.
+ * 3. A busy connection is not silent. While probes wait in its socket behind requests, its node sends heartbeats.
  */
 import { emptyBytes, type NodeId } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
@@ -38,8 +39,12 @@ const maxUnansweredIfSuspect = 1;
 const maxSilent = 32;
 /** No connection has this name. Unless a probe of it gets "no responders", a wildcard subscriber takes all probes. */
 const controlConnection = 'none';
-/** A closed connection then seems silent for ever, so it counts only for this many probes. */
-const maxUnansweredIfTapped = 120;
+/** A closed connection then seems silent for ever, so it counts only as long as NATS keeps a frozen one: six minutes. */
+const maxUnansweredIfTapped = 1440;
+/** The limit is lower if the node has been heard on another connection since. */
+const maxUnansweredIfReplaced = 120;
+/** Up to this many probes, silence may be a stall of a starved process. */
+const maxUnansweredIfStalled = 6;
 
 export class ConnectionProbes {
   private readonly connections = new Map<string, Connection>();
@@ -63,7 +68,20 @@ export class ConnectionProbes {
 
   get silent(): readonly Presence[] {
     const isTapped = this.unansweredControls > maxUnanswered;
-    return this.where(({ isSilent, unanswered }) => isSilent && (!isTapped || unanswered <= maxUnansweredIfTapped));
+    return this.where(({ presence, isSilent, unanswered }) => {
+      if (!isSilent || !isTapped) return isSilent;
+      const isReplaced = this.latest.has(presence.node) && !this.isLatest(presence);
+      return unanswered <= (isReplaced ? maxUnansweredIfReplaced : maxUnansweredIfTapped);
+    });
+  }
+
+  isLongSilent({ connection }: Presence): boolean {
+    return (this.connections.get(connection)?.unanswered ?? 0) > maxUnansweredIfStalled;
+  }
+
+  /** The subject of the responses to the probes of a connection. */
+  inboxOf(connection: string): string {
+    return `${this.inbox}.${connection}`;
   }
 
   /** Whether the connection has responded to this version of the own state, or to a later one. */
@@ -93,6 +111,13 @@ export class ConnectionProbes {
   /** Sends the own state to the nodes, which respond with theirs. */
   announce(nodes: Iterable<NodeId>): void {
     for (const node of nodes) this.probe(node);
+  }
+
+  /** Responds to the nodes unasked. */
+  sendHeartbeat(nodes: readonly NodeId[]): void {
+    const { bus, cluster, own } = this.parts;
+    for (const node of nodes)
+      bus.publish('client', receptionSubject(cluster, node), encodePresence({ from: own(), seen: 0 }));
   }
 
   /** `others` are the other nodes of the cluster map. */
@@ -126,7 +151,7 @@ export class ConnectionProbes {
   private probe(node: NodeId, connection?: string, short?: Buffer): void {
     const { bus, cluster, own } = this.parts;
     if (!bus.isConnected('client')) return;
-    const replyTo = `${this.inbox}.${connection ?? 'any'}`;
+    const replyTo = this.inboxOf(connection ?? 'any');
     bus.publish('client', receptionSubject(cluster, node, connection), short ?? encodePresence({ from: own() }), {
       replyTo,
     });
@@ -153,6 +178,10 @@ export class ConnectionProbes {
     const message = decodePresence(payload);
     if (message === undefined) return;
     const { from, seen, silent = [] } = message;
+    if (from.role === 'stopped') {
+      if (this.forget(from.connection)) onChange();
+      return;
+    }
     for (const presence of silent) if (presence.connection !== own().connection) this.add(presence);
     if (this.hear(from, seen)) onChange();
     this.respond(replyTo, from.version);
@@ -166,7 +195,7 @@ export class ConnectionProbes {
     bus.publish('client', replyTo, isKnown ? emptyBytes : encodePresence({ from: own(), seen, silent }));
   }
 
-  /** Returns whether the message told anything new. Only a response proves that the connection receives. */
+  /** Returns whether the message told anything new. Only a response or a heartbeat shows that the connection receives. */
   private hear(from: Presence, seen: number | undefined): boolean {
     const known = this.add(from);
     const isNew = !this.isLatest(from) || from.version > known.presence.version;

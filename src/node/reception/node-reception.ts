@@ -10,7 +10,7 @@
  * 4. The subscriptions of the leaf link and the client lane overlap by a tick, in which other servers learn of the new ones.
  */
 import { type Clock, type Logger, type NodeId, supports, type Timer } from '../../base/index.js';
-import type { Bus, LeafPort } from '../../protocol/transport/index.js';
+import type { Bus, LeafPort, RouteWatch, WatchRoutes } from '../../protocol/transport/index.js';
 import {
   allowsOneReceiver,
   type ClusterMap,
@@ -30,6 +30,7 @@ import { maxWeight, weightsFor } from './weights.js';
 export type NodeReceptionParts = ClusterView & {
   readonly bus: Bus;
   readonly leaf: LeafPort | undefined;
+  readonly watchRoutes?: WatchRoutes | undefined;
   readonly clock: Clock;
   /** Schedules the periodic work. The default is `clock`. */
   readonly ticks?: Pick<Clock, 'after'>;
@@ -65,6 +66,8 @@ export class NodeReception implements Reception {
   private isAwaitingServer = false;
   /** The ticks from which the leaf link's subscriptions count, and at which they end. */
   private leafTicks = { from: 0, until: 0 };
+  /** Watches the routes of the server of the cover, or of the connection that would be the cover. */
+  private routes: { readonly key: string; readonly watch: RouteWatch | undefined } | undefined;
   /** Undefined before the start and after the hand-over. */
   private timer: Timer | undefined;
   /** Set while the node is stopping. */
@@ -110,7 +113,8 @@ export class NodeReception implements Reception {
         limit.cancel();
         this.timer?.cancel();
         this.timer = undefined;
-        this.update({ role: 'leaving', reliesOn: undefined });
+        this.update({ role: 'stopped', reliesOn: undefined });
+        this.watchRoutesOf(undefined);
         this.probes.stop();
         resolve();
       };
@@ -177,12 +181,12 @@ export class NodeReception implements Reception {
       this.buckets = bucketsOfEveryNode(map);
     }
     this.isCutOff = lacksMajority(this.parts);
-    // While the own server is slow, silence proves nothing, and more subscriptions would slow it further.
+    // While the own server is slow or the lane has a backlog, silence proves nothing, and more subscriptions add load.
     const isServerReady = bus.isConnected('client') && !this.isAwaitingServer;
     if (isServerReady) {
       this.probes.tick(this.others);
       this.weigh();
-    }
+    } else this.probes.sendHeartbeat(this.others);
     this.decide();
     if (!isServerReady || this.timer === undefined) return;
     this.subscriptions.approach(this.own.weight);
@@ -196,7 +200,9 @@ export class NodeReception implements Reception {
   /** Weights only rise, until no connection has been silent for `holdTicks`. */
   private weigh(): void {
     const { own, isCutOff, probes } = this;
-    const { live, silent } = probes;
+    const { live } = probes;
+    // Starved nodes stall in turn. If each were outvoted with its full weight at once, all would reach the maximum.
+    const silent = probes.silent.map((each) => (probes.isLongSilent(each) ? each : { ...each, weight: 1 }));
     const { total, share } = weightsFor({ own, isCutOff, live, silent });
     if (total === 1) {
       if (isCutOff || this.ticks >= this.holdsUntilTick) this.endOutvoting();
@@ -240,15 +246,35 @@ export class NodeReception implements Reception {
     if (hasStrays()) return 'strays';
     const server = this.receiver?.server;
     if (server === undefined) return 'receiverUnheard';
-    return leaf.standsBehind(server) ? undefined : 'leafNotBehind';
+    if (!leaf.standsBehind(server)) return 'leafNotBehind';
+    return this.routes?.watch?.hasCutRoute() ? 'routeCut' : undefined;
   }
 
   /** The connection to which this node can leave requests. */
   private findCover(): Presence | undefined {
+    const candidate = this.findCandidate();
+    this.watchRoutesOf(candidate);
+    return this.routes?.watch?.hasCutRoute() ? undefined : candidate;
+  }
+
+  private watchRoutesOf(cover: Presence | undefined): void {
+    const { bus, watchRoutes } = this.parts;
+    const server = bus.serverOf?.('client');
+    const key = `${this.own.connection} ${server} ${cover?.connection} ${cover?.server}`;
+    if (key === this.routes?.key) return;
+    this.routes?.watch?.close();
+    // At the cover's own server, this node reaches no other clients than the cover does.
+    const isApart = cover?.server !== undefined && cover.server !== server;
+    const watch = isApart ? watchRoutes?.(this.probes.inboxOf(cover.connection), cover.server) : undefined;
+    this.routes = { key, watch };
+  }
+
+  private findCandidate(): Presence | undefined {
     if (!this.isCutOff) {
       const { receiver } = this;
       if (receiver?.server !== undefined) this.parts.leaf?.follow(receiver.server);
-      return this.obstacle === undefined ? receiver : undefined;
+      const { obstacle } = this;
+      return obstacle === undefined || obstacle === 'routeCut' ? receiver : undefined;
     }
     if (this.buckets.length > this.allowedBuckets) return undefined;
     const able = this.probes.live.filter((each) => isReliable(each) && each.subjects === this.subscriptions.checksum);

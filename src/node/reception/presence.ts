@@ -7,8 +7,9 @@ import { isNodeId, type NodeId } from '../../base/index.js';
  * - `leaving`: it subscribes, but no node may rely on that.
  * - `standby`: it leaves the receiver's subjects to the leading node, and subscribes to them on its leaf link.
  * - `withdrawn`: it is cut off from a majority, and subscribes only for the buckets that need no leader.
+ * - `stopped`: it is ending all its subscriptions, and responds no more.
  */
-const roles = ['leading', 'member', 'leaving', 'standby', 'withdrawn'] as const;
+const roles = ['leading', 'member', 'leaving', 'standby', 'withdrawn', 'stopped'] as const;
 export type Role = (typeof roles)[number];
 
 /** The state of one client connection of a node. NATS may keep its subscriptions long after the node has lost it. */
@@ -29,7 +30,7 @@ export type Presence = {
 
 export type PresenceMessage = {
   readonly from: Presence;
-  /** In a response: the version of the probe's sender. */
+  /** In a response: the version of the probe's sender. In a heartbeat: 0. */
   readonly seen?: number;
   /** In a response: the silent connections, which a node that started later has never heard. */
   readonly silent?: readonly Presence[];

@@ -22,10 +22,9 @@ export function weightsFor({ own, live, silent, isCutOff }: Electorate): { total
   const outvoted = isCutOff ? silent.filter(isNear) : silent;
   if (outvoted.length === 0) return { total: 1, share: 1 };
   // The standbys' subscriptions may be left at the leading node's server too.
-  const subscriptions = outvoted.reduce(
-    (sum, { role, weight }) => sum + weight + (role === 'leading' ? live.length : 0),
-    0,
-  );
+  const standbysOf = ({ node, role }: Presence): number =>
+    role === 'leading' ? [own, ...live].filter((each) => each.node !== node).length : 0;
+  const subscriptions = outvoted.reduce((sum, each) => sum + each.weight + standbysOf(each), 0);
   const total = Math.max(minTotalWeight, weightPerSilentSubscription * subscriptions);
   return { total, share: Math.ceil(total / (1 + live.filter(isReliable).length)) };
 }

@@ -14,6 +14,7 @@ import type { MovableLanes } from './movable-lane.js';
 import { NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 import { wrongNatsOption } from './nats-options.js';
+import { NatsRouteWatch, type WatchRoutes } from './route-watch.js';
 import { serverKey } from './standby-rules.js';
 import { weighted, withoutInternalReply } from './subscriptions.js';
 
@@ -191,6 +192,12 @@ class NatsBus implements Bus {
 export function movableLanesOf(bus: Bus): MovableLanes | undefined {
   if (!(bus instanceof NatsBus)) return undefined;
   return { raft: bus.lane('raft'), snapshot: bus.lane('snapshot'), client: bus.lane('client') };
+}
+
+/** Returns undefined unless `connectNats` made the bus. */
+export function routeWatcherOf(bus: Bus): WatchRoutes | undefined {
+  if (!(bus instanceof NatsBus)) return undefined;
+  return (subject, source) => new NatsRouteWatch(bus.lane('client'), subject, source);
 }
 
 /**

@@ -97,7 +97,7 @@ export class NatsLane implements MovableLane {
   /** The connection to publish on. Undefined while the lane is disconnected. */
   connection: NatsConnection | undefined;
   maxPayloadBytes = defaultPayloadBytes;
-  private readonly pool: ServerPool;
+  readonly pool: ServerPool;
   private readonly closing = new AbortController();
   private readonly listeners = new Set<Listener>();
   /** The last informative failure of each server since the lane was last connected. */
@@ -208,7 +208,8 @@ export class NatsLane implements MovableLane {
     return refusals;
   }
 
-  private async dial(server: PooledServer, accepts?: ServerFilter): Promise<Attempt> {
+  /** Opens a connection that the lane does not use yet. */
+  async dial(server: PooledServer, accepts?: ServerFilter): Promise<Attempt> {
     const { signal } = this.closing;
     const settings = { lane: this.name, timeoutMs: attemptMsOf(this.options), signal, isLeaf: this.isLeaf, accepts };
     const attempt = await dialNats(server, this.options, settings);

@@ -13,6 +13,7 @@ export type StandbyObstacle =
   | 'leafNotBehind'
   | 'leafRefused'
   | 'receiverUnheard'
+  | 'routeCut'
   | 'tooManyBuckets'
   | 'subscriptionLimit'
   | 'strays';

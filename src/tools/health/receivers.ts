@@ -23,6 +23,7 @@ const obstacleTexts: Readonly<Record<StandbyObstacle, string>> = {
   leafNotBehind: `the leaf link does not work as a standby (${manual})`,
   leafRefused: `NATS denies the subscriptions of the leaf link (${manual})`,
   receiverUnheard: 'the leading node is not ready',
+  routeCut: "a nats-server has no working route to the leading node's server",
   tooManyBuckets: `more than ${maxBucketsOfEveryNode} buckets are leaderless or available`,
   subscriptionLimit: 'max_subscriptions of NATS is too low',
   strays: 'nodes of another cluster receive requests too',

@@ -84,10 +84,9 @@ test('a node whose own server does not respond outvotes no other', async (t) => 
 
 test('outvoting ends by itself only if a wildcard subscriber hides that a connection is gone', async (t) => {
   for (const isTapped of [false, true]) {
-    const changes = await start(undefined, isTapped).run(300);
-    t.deepEqual(
-      changes.filter((change) => change.endsWith('s0')),
-      isTapped ? ['+s0', '-s0'] : ['+s0'],
-    );
+    const { run } = start(undefined, isTapped);
+    const changesIn = async (ticks: number) => (await run(ticks)).filter((change) => change.endsWith('s0'));
+    t.deepEqual(await changesIn(1400), ['+s0']);
+    t.deepEqual(await changesIn(100), isTapped ? ['-s0'] : []);
   }
 });

@@ -1,0 +1,117 @@
+/**
+ * Finds a nats-server that is running, but gets no messages from a source server. NATS forwards a message over one route
+ * at most, so the clients of such a server do not reach the source's subscribers. The watch subscribes at every other
+ * server to a subject on which a client of the source publishes regularly, and compares with what the lane gets.
+ *
+ * Invariants:
+ * 1. A message counts as missed only once that server has answered a ping. A dead or frozen server is no cut route.
+ * 2. Only the messages on the lane drive the watch, so a slow publisher is no cut route either.
+ */
+import { isRingraftError } from '../../base/index.js';
+import type { NatsConnection, ServerInfo } from './nats-connection.js';
+import { isConnection } from './nats-dial.js';
+import type { NatsLane } from './nats-lane.js';
+import type { PooledServer } from './server-pool.js';
+import { serverKey } from './standby-rules.js';
+
+export type RouteWatch = {
+  hasCutRoute(): boolean;
+  close(): void;
+};
+
+/** `source` is a result of `Bus.serverOf`. The watch ends with the current connection of the client lane. */
+export type WatchRoutes = (subject: string, source: string) => RouteWatch;
+
+const maxMissed = 4;
+/** An address that has failed is dialled again after this many messages. */
+const redialMessages = 20;
+
+type Address = {
+  /** The server that last answered there. Several addresses may lead to one. */
+  server?: string | undefined;
+  dialsAtMessage: number;
+};
+
+type Observer = { readonly connection: NatsConnection; hasReceived: boolean; isPinging: boolean; missed: number };
+
+export class NatsRouteWatch implements RouteWatch {
+  private readonly addresses = new WeakMap<PooledServer, Address>();
+  /** By server. */
+  private readonly observers = new Map<string | undefined, Observer>();
+  private readonly ownServer: string | undefined;
+  private readonly unsubscribe: () => void;
+  private messages = 0;
+  private isClosed = false;
+
+  constructor(
+    private readonly lane: NatsLane,
+    private readonly subject: string,
+    private readonly source: string,
+  ) {
+    const { connection } = lane;
+    const subscription = connection?.subscribe(subject, undefined, () => this.onMessage());
+    this.unsubscribe = () => subscription && connection?.unsubscribe(subscription);
+    this.ownServer = connection?.info && serverKey(connection.info);
+    void connection?.closed.then(() => this.close());
+  }
+
+  hasCutRoute(): boolean {
+    return [...this.observers.values()].some(({ missed }) => missed >= maxMissed);
+  }
+
+  close(): void {
+    this.isClosed = true;
+    this.unsubscribe();
+    for (const { connection } of this.observers.values()) connection.destroy();
+  }
+
+  private onMessage(): void {
+    this.messages++;
+    for (const observer of this.observers.values()) void check(observer);
+    for (const server of this.lane.pool.all) {
+      const address = this.addresses.get(server) ?? { dialsAtMessage: 0 };
+      this.addresses.set(server, address);
+      if (this.messages >= address.dialsAtMessage && this.needs(address.server)) void this.dial(server, address);
+    }
+  }
+
+  private needs(server: string | undefined): boolean {
+    return !this.isClosed && server !== this.source && server !== this.ownServer && !this.observers.has(server);
+  }
+
+  private async dial(server: PooledServer, address: Address): Promise<void> {
+    const accepts = (info: ServerInfo): boolean => {
+      address.server = serverKey(info);
+      return this.needs(address.server);
+    };
+    address.dialsAtMessage = Number.POSITIVE_INFINITY;
+    try {
+      const attempt = await this.lane.dial(server, accepts);
+      if (!isConnection(attempt)) return;
+      if (this.needs(address.server)) this.observe(address.server, attempt);
+      else attempt.destroy();
+    } catch (error) {
+      // Certificate and key files may be missing briefly while they are renewed.
+      if (!isRingraftError(error)) throw error;
+    } finally {
+      address.dialsAtMessage = this.messages + redialMessages;
+    }
+  }
+
+  private observe(server: string | undefined, connection: NatsConnection): void {
+    const observer = { connection, hasReceived: true, isPinging: false, missed: 0 };
+    this.observers.set(server, observer);
+    connection.subscribe(this.subject, undefined, () => Object.assign(observer, { hasReceived: true, missed: 0 }));
+    void connection.closed.then(() => this.observers.delete(server));
+  }
+}
+
+async function check(observer: Observer): Promise<void> {
+  if (observer.isPinging) return;
+  if (!observer.hasReceived) {
+    observer.isPinging = true;
+    if ((await observer.connection.flush()) && !observer.hasReceived) observer.missed++;
+    observer.isPinging = false;
+  }
+  observer.hasReceived = false;
+}

@@ -1,0 +1,54 @@
+/**
+ * Goal: a route watch reports a cut route between two other nats-servers, and no dead or frozen server.
+ * Method: three real servers, with a proxy in the route between the source and the far server.
+ */
+import test from '#ava';
+import { emptyBytes } from '../../src/base/index.js';
+import { connectNats, routeWatcherOf, type WatchRoutes } from '../../src/protocol/transport/index.js';
+import { Link } from '../support/link.js';
+import { freePort, startNatsServer } from '../support/nats-server.js';
+import { until } from '../support/until.js';
+
+test('a cut route to an advertised server is reported until it heals or the server stops', async (t) => {
+  const [link, deadEnd] = [await Link.open(), await Link.open()];
+  for (const each of [link, deadEnd]) t.teardown(() => each.close());
+  // Servers also dial the advertised route addresses, which would bypass the proxy.
+  deadEnd.cut();
+  const start = async (...routes: string[]) => {
+    const listen = `127.0.0.1:${await freePort()}`;
+    const cluster = { name: 'test', listen, routes, advertise: new URL(deadEnd.url).host };
+    const server = await startNatsServer(`cluster: ${JSON.stringify(cluster)}`);
+    t.teardown(() => server.stop());
+    const bus = await connectNats({ name: 'test', servers: [server.url], connectTimeoutMs: 60_000 }, ['client']);
+    t.teardown(() => bus.close());
+    return { server, bus, route: `nats://${listen}` };
+  };
+  const far = await start();
+  link.leadTo(far.route);
+  const own = await start(far.route);
+  const source = await start(own.route, link.url);
+  const watch = (routeWatcherOf(own.bus) as WatchRoutes)('beat', source.bus.serverOf?.('client') as string);
+  let beats = 0;
+  own.bus.subscribe('client', 'beat', () => beats++);
+  const beatUntil = (what: string, isDone: () => boolean) =>
+    until(what, () => {
+      source.bus.publish('client', 'beat', emptyBytes);
+      return isDone();
+    });
+
+  link.cut();
+  await beatUntil('the cut is reported', () => watch.hasCutRoute());
+  link.heal();
+  await beatUntil('the route works', () => !watch.hasCutRoute());
+
+  process.kill(far.server.pid, 'SIGSTOP');
+  beats = 0;
+  await beatUntil('the frozen server has missed many messages', () => beats >= 10);
+  process.kill(far.server.pid, 'SIGCONT');
+  t.false(watch.hasCutRoute());
+
+  link.cut();
+  await beatUntil('the second cut is reported', () => watch.hasCutRoute());
+  await far.server.stop();
+  await beatUntil('the stopped server no longer counts', () => !watch.hasCutRoute());
+});

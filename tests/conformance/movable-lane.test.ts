@@ -13,8 +13,8 @@ import { silentLogger } from '../support/silent-logger.js';
 import { until } from '../support/until.js';
 import { VirtualClock } from '../support/virtual-clock.js';
 
-async function connect(t: ExecutionContext, url: string) {
-  const bus = await connectNats({ servers: [url], name: 'test' }, lanes);
+async function connect(t: ExecutionContext, ...servers: string[]) {
+  const bus = await connectNats({ servers, name: 'test' }, lanes);
   t.teardown(() => bus.close());
   let received = 0;
   const subject = bus.newInbox();
@@ -71,6 +71,18 @@ test('the spare takes over when the server dies', async (t) => {
   await until('the lane has switched', () => node.raft.server === b.id);
   t.true(node.raft.connection === spare);
   await node.untilReachedBy(b.bus);
+});
+
+test('a search among many addresses causes no process warning', async (t) => {
+  const server = await startNatsServer();
+  t.teardown(() => server.stop());
+  const { raft } = await connect(t, ...Array.from({ length: 11 }, () => server.url));
+  const warnings: string[] = [];
+  const onWarning = ({ name }: Error) => warnings.push(name);
+  process.on('warning', onWarning);
+  await raft.openSpare();
+  process.off('warning', onWarning);
+  t.deepEqual(warnings, []);
 });
 
 test('a spare whose server is shutting down is given up', async (t) => {

@@ -10,6 +10,7 @@
  *    but the old server drops what reaches it from other servers after the subscription has moved.
  * 4. A spare connection has no subscriptions until it takes over.
  */
+import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { BusMessage, BusSubscription, Lane, TlsServer } from './bus.js';
@@ -115,6 +116,8 @@ export class NatsLane implements MovableLane {
     private readonly events: LaneEvents,
   ) {
     this.pool = new ServerPool(options.servers);
+    // `find` adds a listener for each address.
+    setMaxListeners(0, this.closing.signal);
   }
 
   /** Makes the first connection. Retries until the timeout, since servers and clients may start together. */

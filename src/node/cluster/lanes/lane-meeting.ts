@@ -66,7 +66,7 @@ export class LaneMeeting {
   private readonly subscription: BusSubscription;
   private readonly watch: ServerWatch;
   private readonly moves: Attempts;
-  private readonly spares: Attempts;
+  private readonly spares: Readonly<Record<'raft' | 'client', Attempts>>;
   private timer: Timer | undefined;
   private announceAtMs = Number.NEGATIVE_INFINITY;
   /** The server that was announced last. */
@@ -76,8 +76,8 @@ export class LaneMeeting {
   constructor(private readonly parts: LaneMeetingParts) {
     const { bus, lanes, clock, logger } = parts;
     this.moves = new Attempts(clock);
-    this.spares = new Attempts(clock);
-    this.watch = new ServerWatch(lanes, (server) => {
+    this.spares = { raft: new Attempts(clock), client: new Attempts(clock) };
+    this.watch = new ServerWatch(lanes.raft, (server) => {
       logger.warn({ server }, 'a nats-server does not respond: switching to another');
       this.avoided = { server, untilMs: clock.nowMs() + avoidMs };
     });
@@ -92,20 +92,27 @@ export class LaneMeeting {
   }
 
   private tick(): void {
-    const { bus, clock, lanes, nodeId } = this.parts;
+    const { bus, clock, nodeId } = this.parts;
     const map = this.parts.map();
     const anchor = bus.hasSingleServer === true ? undefined : anchorOf(map);
     const tickMs = anchor === undefined ? inactiveTickMs : map.raft.electionTimeoutMs / ticksPerElectionTimeout;
     this.timer = clock.after(tickMs, () => this.tick());
+    this.keepSpare('raft', anchor !== undefined);
+    // All requests may depend on the anchor's client lane, and would fail or wait while it logs in again.
+    this.keepSpare('client', anchor === nodeId);
     if (anchor === undefined) {
       this.disperse();
       return;
     }
     this.watch.tick();
-    const { raft } = lanes;
-    if (raft.spare !== undefined || raft.connection === undefined) this.spares.reset();
-    else void this.spares.runIfDue(() => raft.openSpare());
     if (anchor === nodeId) this.announce();
+  }
+
+  private keepSpare(name: 'raft' | 'client', isWanted: boolean): void {
+    const lane = this.parts.lanes[name];
+    if (!isWanted) lane.closeSpare();
+    else if (lane.spare !== undefined || lane.connection === undefined) this.spares[name].reset();
+    else void this.spares[name].runIfDue(() => lane.openSpare());
   }
 
   private announce(): void {
@@ -131,7 +138,6 @@ export class LaneMeeting {
   /** Lanes must not stay together once nothing watches their server. */
   private disperse(): void {
     const { raft } = this.parts.lanes;
-    raft.closeSpare();
     if (this.target === undefined) return;
     void this.moves.runIfDue(() => {
       this.target = undefined;

@@ -1,20 +1,19 @@
 /**
- * Leaves a frozen nats-server well within an election timeout. A lane's own pings take seconds, which would stop every
- * shard if all Raft lanes share that server.
+ * Takes the Raft lane off a frozen nats-server well within an election timeout. A lane's own pings take seconds, which
+ * would stop every shard if all Raft lanes share that server. The client lane must not leave this early, because nothing
+ * resends the requests that wait in a server that is only paused.
  *
  * Invariants:
  * 1. A server is left only if it has ignored a ping while the spare's server responded. A fault of this node's own
  *    network ends no connection here.
  * 2. Silence is counted in ticks, between which the sockets are read, so a pause of this process does not count.
  */
-import type { MovableLanes, WatchedConnection } from '../../../protocol/transport/index.js';
+import type { MovableLane, WatchedConnection } from '../../../protocol/transport/index.js';
 
 export const ticksPerElectionTimeout = 20;
 /** With the default timing, the keepalives of idle peers arrive every two ticks. */
 const pingAfterTicks = 3;
 const leaveAfterTicks = 5;
-/** The other lanes at that server wait this much longer, because nothing resends the requests that they carry. */
-const graceTicks = 10;
 
 /** A connection, and its `reads` at some earlier time. */
 type Sample = { readonly connection: WatchedConnection; readonly reads: number };
@@ -30,16 +29,14 @@ export class ServerWatch {
   private last: Sample | undefined;
   private silentTicks = 0;
   private spare: Sample | undefined;
-  private doubted: (Sample & { ticksLeft: number })[] = [];
 
   constructor(
-    private readonly lanes: MovableLanes,
+    private readonly lane: MovableLane,
     private readonly onLeave: (server: string) => void,
   ) {}
 
   tick(): void {
-    this.checkDoubted();
-    const { connection, server, spare } = this.lanes.raft;
+    const { connection, server, spare } = this.lane;
     if (connection === undefined || server === undefined) return;
     if (connection !== this.last?.connection || !isSilent(this.last)) {
       this.last = { connection, reads: connection.reads };
@@ -53,20 +50,9 @@ export class ServerWatch {
       this.spare = ping(spare);
       this.silentTicks = pingAfterTicks;
     } else if (isSilent(this.spare)) this.silentTicks = pingAfterTicks;
-    else if (this.silentTicks >= leaveAfterTicks) this.leave(connection, server);
-  }
-
-  private leave(raft: WatchedConnection, silent: string): void {
-    this.onLeave(silent);
-    for (const { connection, server } of [this.lanes.client, this.lanes.snapshot]) {
-      if (connection !== undefined && server === silent)
-        this.doubted.push({ ...ping(connection), ticksLeft: graceTicks });
+    else if (this.silentTicks >= leaveAfterTicks) {
+      this.onLeave(server);
+      connection.destroy();
     }
-    raft.destroy();
-  }
-
-  private checkDoubted(): void {
-    this.doubted = this.doubted.filter((lane) => lane.ticksLeft > 0 && isSilent(lane));
-    for (const lane of this.doubted) if (--lane.ticksLeft === 0) lane.connection.destroy();
   }
 }

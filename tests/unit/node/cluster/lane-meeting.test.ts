@@ -146,6 +146,18 @@ test('lanes follow a new leading node without a disconnect', async (t) => {
   t.deepEqual([site.places('raft'), site.counts('losses')], ['CCC', [0, 0, 0]]);
 });
 
+test('only the client lane at which the lanes meet has a spare', async (t) => {
+  const site = await new Site(packed(3)).start();
+  const spares = () => site.nodes.map(({ client }) => client.spare?.server ?? '-').join('');
+  t.is(spares(), '-A-');
+  site.map = packed(3, 'n1');
+  await site.clock.advance(100);
+  t.is(spares(), 'B--');
+  site.map = packed(6, 'n1');
+  await site.clock.advance(100);
+  t.is(spares(), '---');
+});
+
 test('lanes disperse once when the cluster outgrows the meeting', async (t) => {
   const site = await new Site(packed(5)).start();
   site.map = packed(6);
@@ -168,13 +180,13 @@ test('lanes meet behind a load balancer that rarely picks the right server', asy
   t.is(site.places('raft'), 'BBB');
 });
 
-test('a frozen server loses the Raft lanes within 300 ms, and the other lanes 500 ms later', async (t) => {
+test('a frozen server loses the Raft lanes within 300 ms, and keeps the lanes whose requests wait in it', async (t) => {
   for (let phaseMs = 0; phaseMs < 200; phaseMs += 25) {
     const site = await new Site(packed(3)).start(1000 + phaseMs);
     await site.freeze('B', 300);
     t.deepEqual([site.places('raft'), site.places('client')], ['AAA', 'ABC']);
-    await site.clock.advance(500);
-    t.deepEqual([site.places('client'), site.places('snapshot')], ['AAC', 'AAC']);
+    await site.clock.advance(1700);
+    t.deepEqual([site.places('client'), site.places('snapshot')], ['ABC', 'ABC']);
   }
 });
 

@@ -29,6 +29,8 @@ type Connection = {
   seen: number;
   unanswered: number;
   isSilent: boolean;
+  /** Whether it was suspect at its last probe. An earlier probe may have been lost with a server that died. */
+  wasSuspect?: boolean;
 };
 
 const ticksPerRound = 4;
@@ -131,7 +133,8 @@ export class ConnectionProbes {
       const isSuspect = !hears(node) || !this.isLatest(each.presence);
       const isRoutine = !isSuspect && role !== 'leaving' && connection !== own().reliesOn && each.unanswered === 0;
       if (isRoutine && node !== inTurn) continue;
-      each.isSilent ||= each.unanswered >= (isSuspect ? maxUnansweredIfSuspect : maxUnanswered);
+      each.isSilent ||= each.unanswered >= (isSuspect && each.wasSuspect ? maxUnansweredIfSuspect : maxUnanswered);
+      each.wasSuspect = isSuspect;
       each.unanswered++;
       const isInformed = isRoutine && each.seen === own().version;
       this.probe(node, connection, isInformed ? encodeShortProbe(each.presence) : undefined);

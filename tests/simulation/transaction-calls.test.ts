@@ -250,6 +250,13 @@ story("an error at the deadline names the caller's timeout, not the last request
   t.regex(await failure((tx) => tx.get(bucket, 'a')), / 1000 ms/);
 });
 
+story('a burst of transactions that contend for keys in several shards is served', async (t, { bucket, values }) => {
+  const keys = ['a', 'b', 'c', 'd'];
+  const run = (order: readonly string[]) => order.reduce((all, key) => all.incr(key), bucket.transaction()).run();
+  await Promise.all(Array.from({ length: 150 }, (_, at) => run(at % 2 === 0 ? keys : keys.toReversed())));
+  t.deepEqual(await values(...keys), [150, 150, 150, 150]);
+});
+
 async function createUniqueIndex({ s, clock }: Door): Promise<void> {
   const index = { name, index: 'email' };
   await s.client.raw.manage({ op: 'createIndex', ...index, on: '$.email', unique: true }, timeoutMs);

@@ -191,8 +191,7 @@ export class Client extends AdministeredClient implements RingraftClient {
       replicas.onNewHistory();
       this.pipeline.onNewHistory();
     };
-    const isInNode = door !== undefined;
-    this.transactions = new Transactions({ ...parts, levels, buckets, timeoutMs, isInNode, steps: () => this.steps });
+    this.transactions = new Transactions({ ...parts, levels, buckets, timeoutMs, steps: () => this.steps });
     const finds = new BucketFinds({ buckets, scans, checkOpen, get: (...asked) => this.get(...asked) });
     ({ find: this.find, findCount: this.findCount, findRank: this.findRank } = finds);
     inbox.handleResults((token, message) => {

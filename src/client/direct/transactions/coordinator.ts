@@ -34,9 +34,11 @@ import {
 } from '../../../protocol/wire/index.js';
 import { contentionBackoff } from '../retry-policy.js';
 import type { RoutingTable } from '../routing-table.js';
+import { ContentionQueues } from './contention.js';
 import { GateReleases } from './gate-releases.js';
 import { type RefusableTransaction, recordedRefusal, unlessRefused } from './recorded-refusals.js';
 import { checkRecordedScope, withScope } from './recorded-scope.js';
+import { StepWindow } from './step-window.js';
 import {
   answerIn,
   finishTimeoutMs,
@@ -48,6 +50,7 @@ import {
   partsByShard,
   type ShardPart,
   type Submit,
+  shardOf,
   stepOperation,
   tellsValues,
 } from './steps.js';
@@ -90,14 +93,23 @@ type Finished = {
 const locked = (): RingraftError =>
   new RingraftError('BUSY', 'other transactions have the keys; nothing was changed', { happened: 'no' });
 
+const notStarted = (): RingraftError =>
+  new RingraftError('TIMEOUT', 'the transaction waited behind others on its shards; raise its timeout');
+
 export class Coordinator {
   /** The attempts whose decision is still being sent to the other shards. */
   readonly endings = new Set<Promise<unknown>>();
   /** The attempts that all shards have finished, by primary shard. They wait for a Forget step. */
   private readonly finished = new Map<ShardId, Finished>();
   private readonly releases: GateReleases;
+  private readonly contention: ContentionQueues;
+  private readonly window: StepWindow;
+  private readonly parts: CoordinatorParts;
 
-  constructor(private readonly parts: CoordinatorParts) {
+  constructor(parts: CoordinatorParts) {
+    this.contention = new ContentionQueues(parts.clock);
+    this.window = new StepWindow(parts.clock, parts.routes);
+    this.parts = { ...parts, submit: this.window.counting(parts.submit) };
     this.releases = new GateReleases(parts.clock);
   }
 
@@ -146,31 +158,54 @@ export class Coordinator {
     timeoutMs: number,
   ): Promise<TransactionAnswer> {
     const { clock, random, routes } = this.parts;
-    const { commit = this.parts.submit } = transaction;
     const deadlineMs = clock.nowMs() + timeoutMs;
     const turns = new Turns(this.parts);
-    for (let retries = 0; ; retries++) {
-      const leftMs = deadlineMs - clock.nowMs();
-      if (leftMs <= 0) throw locked();
-      const [own, ...others] = partsByShard(transaction, routes) as [ShardPart, ...ShardPart[]];
-      if (others.length === 0 && !needsDecision(transaction, request)) {
-        const step = stepOperation(
-          transaction.home,
-          { kind: StepKind.Transact, ...own, maxJsonBytes: transaction.maxJsonBytes ?? 0 },
-          request ?? this.identityFor(own),
+    let leaveQueue: (() => void) | undefined;
+    try {
+      for (let retries = 0; ; retries++) {
+        if (leaveQueue === undefined && (turns.isNeeded || this.meetsContention(transaction))) {
+          leaveQueue = await this.contention.enter(transaction, Math.max(0, deadlineMs - clock.nowMs()));
+          if (leaveQueue === undefined) throw locked();
+        }
+        const leftMs = deadlineMs - clock.nowMs();
+        if (leftMs <= 0) throw locked();
+        const parts = partsByShard(transaction, routes);
+        const shards = parts.map((part, at) => shardOf(routes, at === 0 ? transaction.home : keyIn(part)));
+        const answer = await this.window.run(shards, leftMs, (ms) =>
+          this.round(transaction, parts, request, turns, ms),
         );
-        const answer = answerIn(await commit(step, leftMs));
-        // Aborted means that a split has put the keys into different shards.
-        if (answer.status !== TransactionStatus.Aborted) return answer;
-      } else {
-        const attempt = (ms: number) => this.attempt(transaction, own, others, request, turns, ms);
-        const answer = await (turns.isNeeded
-          ? this.inTurn(transaction, request, turns, leftMs, attempt)
-          : attempt(leftMs));
+        if (answer === 'late') throw retries === 0 ? notStarted() : locked();
         if (answer !== undefined) return answer;
+        await pause(clock, contentionBackoff.fullJitterMs(random, retries));
       }
-      await pause(clock, contentionBackoff.fullJitterMs(random, retries));
+    } finally {
+      leaveQueue?.();
     }
+  }
+
+  /** A transaction in one shard locks nothing, so it need not queue. */
+  private meetsContention(transaction: RefusableTransaction): boolean {
+    return this.contention.isContended(transaction) && partsByShard(transaction, this.parts.routes).length > 1;
+  }
+
+  /** Returns undefined if nothing was changed, and the transaction may be retried. */
+  private async round(
+    transaction: RefusableTransaction,
+    parts: readonly ShardPart[],
+    request: Identity | undefined,
+    turns: Turns,
+    timeoutMs: number,
+  ): Promise<TransactionAnswer | undefined> {
+    const { home, maxJsonBytes = 0, commit = this.parts.submit } = transaction;
+    const [own, ...others] = parts as [ShardPart, ...ShardPart[]];
+    if (others.length > 0 || needsDecision(transaction, request)) {
+      const attempt = (ms: number) => this.attempt(transaction, own, others, request, turns, ms);
+      return turns.isNeeded ? this.inTurn(transaction, request, turns, timeoutMs, attempt) : attempt(timeoutMs);
+    }
+    const step = { kind: StepKind.Transact, ...own, maxJsonBytes };
+    const answer = answerIn(await commit(stepOperation(home, step, request ?? this.identityFor(own)), timeoutMs));
+    // Aborted means that a split has put the keys into different shards.
+    return answer.status === TransactionStatus.Aborted ? undefined : answer;
   }
 
   /**

@@ -27,7 +27,6 @@ import { type LevelWait, lacksLevel } from '../feature-gates.js';
 import { identityOf, readOperation } from '../operation-builder.js';
 import { contentionBackoff } from '../retry-policy.js';
 import type { RoutingTable } from '../routing-table.js';
-import { Slots } from '../slots.js';
 import { isUnlookedForIn } from '../unique/writes.js';
 import type { BoundSteps } from './bound-steps.js';
 import { assuming, type FailedCondition, failedConditions } from './conditions.js';
@@ -60,8 +59,6 @@ export type TransactionsParts = {
    */
   readonly steps: () => BoundSteps;
   readonly timeoutMs: number;
-  /** The client serves a node's API, which has admission control of its own. */
-  readonly isInNode: boolean;
 };
 
 type FoundBuckets = ReadonlyMap<string, MapBucket>;
@@ -73,15 +70,9 @@ type Attempt = {
 };
 
 const scopeWaitMs = 500;
-/** With many more, the decision of a transaction waits behind the first steps of the others until its locks expire. */
-const maxRunning = 512;
 
 export class Transactions {
-  private readonly slots: Slots;
-
-  constructor(private readonly parts: TransactionsParts) {
-    this.slots = new Slots(parts.isInNode ? Number.POSITIVE_INFINITY : maxRunning);
-  }
+  constructor(private readonly parts: TransactionsParts) {}
 
   async run(
     bucket: string,
@@ -110,14 +101,11 @@ export class Transactions {
       ...(hasScope && { scope: scopeText(scopeOfKeys(namedKeys(request, bucket))) }),
       ...(allowed && { allowed }),
     };
-    const leftMs = this.slots.tryTake() ? timeoutMs : await this.waitForSlot(timeoutMs);
     const attempt = async (buckets: FoundBuckets): Promise<TransactionResult> => {
       for (const one of buckets.values()) this.parts.buckets.checkHistory(one);
       const bucketOf: BucketOf = (name = bucket) => buckets.get(name) as MapBucket;
       return resultOf(
-        await this.runIn(bucketOf, request, { requestId, timeoutMs: leftMs, maxJsonBytes, scoped }).catch(
-          deadline.rethrow,
-        ),
+        await this.runIn(bucketOf, request, { requestId, timeoutMs, maxJsonBytes, scoped }).catch(deadline.rethrow),
         request,
         bucket,
       );
@@ -126,21 +114,8 @@ export class Transactions {
       return await attempt(found);
     } catch (error) {
       if (!isGone(error) || !(await this.isAnyMadeAgain(found))) throw error;
-      return await attempt(await this.findBuckets(bucket, request));
-    } finally {
-      this.slots.release();
+      return attempt(await this.findBuckets(bucket, request));
     }
-  }
-
-  /** Resolves with what is left of the timeout. */
-  private async waitForSlot(timeoutMs: number): Promise<number> {
-    const { clock } = this.parts;
-    const deadlineMs = clock.nowMs() + timeoutMs;
-    if (await this.slots.wait(clock, timeoutMs)) return Math.max(1, deadlineMs - clock.nowMs());
-    throw new RingraftError(
-      'TIMEOUT',
-      `the transaction waited behind others of this client for ${timeoutMs} ms; raise its timeout`,
-    );
   }
 
   private async isAnyMadeAgain(found: FoundBuckets): Promise<boolean> {

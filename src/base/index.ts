@@ -25,6 +25,7 @@ export * from './nats-pings.js';
 export * from './options.js';
 export * from './ordered-keys.js';
 export * from './package-root.js';
+export { QueueDelay } from './queue-delay.js';
 export * from './random.js';
 export { repeatedField } from './repeated-field.js';
 export { retryUntilAvailable } from './retry.js';

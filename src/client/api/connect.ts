@@ -15,10 +15,7 @@ import { Exchange } from './exchange.js';
 import { RequestForms } from './request-forms.js';
 import type { RequestsOptions } from './types.js';
 
-/**
- * Three nodes admit 3072 concurrent requests, so a dozen clients can all run at this limit. A client on a network gains
- * nothing from more.
- */
+/** A client on a network gains nothing from more. */
 const defaultMaxInFlight = 256;
 
 const { unused } = optionKinds;

@@ -9,7 +9,7 @@
  *    node executes only the first copy.
  * 3. There is no timer per request. One sweep runs while there are any requests.
  */
-import { assert, type Clock, isRingraftError, type Random, RingraftError } from '../../base/index.js';
+import { assert, type Clock, isRingraftError, QueueDelay, type Random, RingraftError } from '../../base/index.js';
 import { type Bus, type BusMessage, type BusSubscription, maxHeaderBytes } from '../../protocol/transport/index.js';
 import { onceHeader, type PublicKeyAnswer } from '../../protocol/wire/index.js';
 import {
@@ -62,6 +62,7 @@ export class Exchange {
   private readonly subscription: BusSubscription;
   private readonly numbers = new NumberedTable<PendingRequest>();
   private readonly queue: RequestQueue<PendingRequest>;
+  private readonly delay = new QueueDelay();
   private weight = 0;
   private sent = 0;
   private isAdmitting = false;
@@ -174,6 +175,7 @@ export class Exchange {
   private onSent(pending: PendingRequest, nowMs: number): void {
     const { apiCall, silences } = pending;
     pending.state = RequestState.Sent;
+    pending.sentMs = nowMs;
     const steps = this.reachability.isWithoutPass ? Math.floor(silences / nodesPerBackoffStep) : silences;
     pending.dueMs = nowMs + apiCall.timeoutFactor * attemptTimeout.delayMs(steps);
   }
@@ -249,6 +251,8 @@ export class Exchange {
       this.onRefusal(pending, error);
       return;
     }
+    const nowMs = this.parts.clock.nowMs();
+    if (!pending.hasCopies) this.delay.note(pending.apiCall.timeoutFactor, nowMs - pending.sentMs, nowMs);
     this.settle(pending);
   }
 
@@ -318,13 +322,17 @@ export class Exchange {
   private sweep(nowMs: number): void {
     this.queue.live.forEach((pending) => {
       if (nowMs >= pending.deadlineMs) this.fail(pending, this.errorOfDeadline(pending));
-      else if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
+      else if (nowMs >= pending.dueMs && !this.seemsQueued(pending, nowMs)) this.onDue(pending, nowMs);
       else if (pending.state === RequestState.Sent && pending.named !== undefined && nowMs >= pending.named.copyDueMs) {
         this.sendCopy(pending, pending.named, nowMs);
       }
     });
     this.batcher.sweep(nowMs);
     this.queue.expireWaiting(nowMs, (pending) => pending.fail(this.errorOfDeadline(pending)));
+  }
+
+  private seemsQueued({ state, apiCall, dueMs }: PendingRequest, nowMs: number): boolean {
+    return state === RequestState.Sent && this.delay.postpones(apiCall.timeoutFactor, dueMs, nowMs);
   }
 
   private onDue(pending: PendingRequest, nowMs: number): void {

@@ -28,6 +28,8 @@ export abstract class PendingRequest {
   number = 0;
   /** When the next attempt is due; Infinity if none is scheduled. */
   dueMs = Number.POSITIVE_INFINITY;
+  /** When the last attempt was sent. */
+  sentMs = 0;
   /** The subject of the last attempt. `order` is that attempt's position among all messages sent. */
   subject = '';
   order = 0;

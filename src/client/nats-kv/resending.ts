@@ -5,7 +5,7 @@
  * Invariant: a write is sent more than once only with a request id. An id costs the shard a record, so writes get one
  * only after a request has gone unanswered.
  */
-import { type Clock, type Random, randomId, type Timer } from '../../base/index.js';
+import { type Clock, QueueDelay, type Random, randomId, type Timer } from '../../base/index.js';
 
 /** A request without a response for this long may be lost. */
 const silenceMs = 400;
@@ -26,6 +26,7 @@ const queuedRequestMs = 2;
 export class Resender {
   private doubtUntilMs = Number.NEGATIVE_INFINITY;
   private unanswered = 0;
+  private readonly delay = new QueueDelay();
 
   constructor(
     private readonly clock: Clock,
@@ -49,18 +50,27 @@ export class Resender {
     timeoutFactor = 1,
   ): Promise<T> {
     const { clock } = this;
-    const deadlineMs = clock.nowMs() + timeoutMs;
+    const sentMs = clock.nowMs();
+    const deadlineMs = sentMs + timeoutMs;
     const queuedMs = queuedRequestMs * Math.max(0, this.unanswered++ - maxUnqueuedRequests);
     let timer: Timer | undefined;
     const response = new Promise<T>((resolve, reject) => {
       const onSilence = (copies: number): void => {
+        if (this.delay.postpones(timeoutFactor, sentMs + timeoutFactor * silenceMs, clock.nowMs())) {
+          timer = clock.after(copyIntervalMs, () => onSilence(copies));
+          return;
+        }
         const leftMs = Math.floor(deadlineMs - clock.nowMs());
         if (timeoutFactor === 1) this.doubtUntilMs = clock.nowMs() + doubtMs;
         if (!isRepeatable || copies >= maxCopies || leftMs < 1) return;
         send(leftMs).then(resolve, () => {});
         timer = clock.after(timeoutFactor * copyIntervalMs, () => onSilence(copies + 1));
       };
-      send(timeoutMs).then(resolve, reject);
+      send(timeoutMs).then((first) => {
+        const nowMs = clock.nowMs();
+        this.delay.note(timeoutFactor, nowMs - sentMs, nowMs);
+        resolve(first);
+      }, reject);
       timer = clock.after(timeoutFactor * (silenceMs + queuedMs), () => onSilence(1));
     });
     return response.finally(() => {

@@ -223,3 +223,12 @@ test('options are checked', (t) => {
   }
   t.truthy(connectRequests(bus, { prefix: 'my.own-kv', servers: ['x'], cluster: 'y' } as RequestsOptions));
 });
+
+test('a read that waits in the queue of a node is sent once', async (t) => {
+  const options = { traceparent: () => `00-${'1'.repeat(32)}-${'1'.repeat(16)}-01` };
+  const { client, clock, bus, asked } = await withService(options, { limits: { maxRequests: 1, maxBytes: 1e6 } });
+  bus.delayMs = ({ subject }) => (subject.startsWith('_kv.') ? 50 : 0);
+  // Traced requests are not batched.
+  await clock.until(Promise.all(Array.from({ length: 40 }, () => client.get('default', 'k'))));
+  t.is(asked().length, 40);
+});

@@ -69,3 +69,15 @@ test('requests that wait behind a burst of their own connection are not repeated
   await clock.until(Promise.all(Array.from({ length: 1500 }, () => resender.send(send, 60_000, true))));
   t.is(sent, 1500);
 });
+
+test('a request is not repeated while those ahead of it are being answered, and a lost one is afterwards', async (t) => {
+  const clock = new VirtualClock();
+  const resender = new Resender(clock, seededRandom(1));
+  let sent = 0;
+  const send = () =>
+    new Promise<void>((resolve) => {
+      if (++sent !== 50) clock.after(sent > 50 ? 1 : 60 * sent, resolve);
+    });
+  await clock.until(Promise.all(Array.from({ length: 50 }, () => resender.send(send, 5000, true))));
+  t.is(sent, 51);
+});

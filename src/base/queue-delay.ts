@@ -1,0 +1,38 @@
+/**
+ * Tells a request that is queued at a node from a lost one. A node starts a client's requests in order. So while
+ * responses arrive that took long, a request of the same age is probably still queued, and a copy would be queued too.
+ */
+
+/** A response counts for between one and two of these intervals. */
+const intervalMs = 400;
+/** A faster response has not waited in a queue. */
+const minDelayMs = 100;
+
+type Maxima = { readonly interval: number; currentMs: number; readonly previousMs: number };
+
+/** `kind` separates requests of different cost, so that a slow scan does not delay the resending of a get. */
+export class QueueDelay {
+  private readonly kinds = new Map<number, Maxima>();
+
+  /** `tookMs` must not include the wait for a copy that was lost. */
+  note(kind: number, tookMs: number, nowMs: number): void {
+    if (tookMs < minDelayMs) return;
+    const maxima = this.maximaAt(kind, nowMs);
+    maxima.currentMs = Math.max(maxima.currentMs, tookMs);
+  }
+
+  /** Whether a copy that was due at `dueMs` should wait. It does for as long as the slowest recent response took. */
+  postpones(kind: number, dueMs: number, nowMs: number): boolean {
+    const { currentMs, previousMs } = this.maximaAt(kind, nowMs);
+    return Math.max(0, nowMs - dueMs) < Math.max(currentMs, previousMs);
+  }
+
+  private maximaAt(kind: number, nowMs: number): Maxima {
+    const interval = Math.floor(nowMs / intervalMs);
+    const known = this.kinds.get(kind);
+    if (known?.interval === interval) return known;
+    const maxima = { interval, currentMs: 0, previousMs: known?.interval === interval - 1 ? known.currentMs : 0 };
+    this.kinds.set(kind, maxima);
+    return maxima;
+  }
+}

@@ -15,11 +15,13 @@ export type Asked = { readonly body: string; readonly headers: Record<string, st
 type ServiceFixtureOptions = FixtureOptions &
   Pick<ServiceOptions, 'limits' | 'maxQueuedBytes' | 'logger' | 'tracer'> & {
     readonly hasMap?: boolean;
+    /** Watch requests get no response. */
+    readonly holdsWatches?: boolean;
     readonly onWatch?: (question: WatchQuery) => void;
   };
 
 export async function startServiceFixture(options: ServiceFixtureOptions = {}): Promise<ServiceFixture> {
-  const { limits, maxQueuedBytes, logger, tracer, hasMap, onWatch, ...fixtureOptions } = options;
+  const { limits, maxQueuedBytes, logger, tracer, hasMap, holdsWatches, onWatch, ...fixtureOptions } = options;
   const fixture = await startFixture(fixtureOptions);
   const { bus, client, clock } = fixture;
   const identity = { prefix: 'kv', cluster: 'test', version: '1.2.3', nodeId: nodeId('n1') };
@@ -29,7 +31,7 @@ export async function startServiceFixture(options: ServiceFixtureOptions = {}): 
       shardCount: 1,
       ask: (question, asker) => {
         onWatch?.(question);
-        asker.fail(new RingraftError('NO_LEADER', 'these nodes are not there'));
+        if (!holdsWatches) asker.fail(new RingraftError('NO_LEADER', 'these nodes are not there'));
       },
       stop: () => {},
     },

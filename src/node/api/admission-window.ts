@@ -13,6 +13,8 @@ const maxMeanDurationMs = 1000;
 const minTimedOutMs = 4500;
 const growthFactor = 1.08;
 const shrinkFactor = 0.8;
+/** After this many resizes without the end of a request, the requests are waiting for something outside the node. */
+const maxQuietResizes = 3;
 
 export class AdmissionWindow {
   /** The weight in progress. */
@@ -23,6 +25,8 @@ export class AdmissionWindow {
   private totalDurationMs = 0;
   /** The lowest mean duration during the current backlog. */
   private baseMs = Number.POSITIVE_INFINITY;
+  private factor = growthFactor;
+  private quietResizes = 0;
 
   constructor(
     readonly minSize: number,
@@ -37,17 +41,24 @@ export class AdmissionWindow {
     this.totalDurationMs += durationMs;
   }
 
+  /** The requests from before the backlog are not timed. While only they end, nothing shows that growth would help. */
+  noteUntimed(): void {
+    this.factor = 1;
+    this.quietResizes = 0;
+  }
+
   /** Called periodically while requests wait. A node whose event loop lags gains nothing from a larger window. */
   resize(isLoopLagging: boolean): void {
-    let isSlow = false;
     if (this.ended > 0) {
       const meanMs = this.totalDurationMs / this.ended;
       this.baseMs = Math.min(this.baseMs, meanMs);
-      isSlow = meanMs > Math.min(this.baseMs + maxExtraDelayMs, maxMeanDurationMs);
-    }
+      const isSlow = meanMs > Math.min(this.baseMs + maxExtraDelayMs, maxMeanDurationMs);
+      this.factor = isSlow ? shrinkFactor : growthFactor;
+      this.quietResizes = 0;
+    } else if (++this.quietResizes > maxQuietResizes) this.factor = growthFactor;
     this.ended = 0;
     this.totalDurationMs = 0;
-    const size = isSlow || isLoopLagging ? this.size * shrinkFactor : this.size * growthFactor;
+    const size = this.size * (isLoopLagging ? shrinkFactor : this.factor);
     this.size = Math.max(this.minSize, Math.min(this.maxSize, Math.round(size)));
   }
 
@@ -58,6 +69,7 @@ export class AdmissionWindow {
 
   /** Called when the queue has drained. The next backlog may be of another kind of request. */
   forgetDurations(): void {
+    this.factor = growthFactor;
     this.baseMs = Number.POSITIVE_INFINITY;
     this.ended = 0;
     this.totalDurationMs = 0;

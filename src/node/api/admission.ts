@@ -229,6 +229,7 @@ export class Admission {
     }
     if (pool === this.window) this.detector.interval.completedWeight += weight;
     if (dequeuedMs !== undefined) this.window.noteDuration(this.clock.nowMs() - dequeuedMs);
+    else if (pool === this.window) this.window.noteUntimed();
     this.startSoon();
   }
 

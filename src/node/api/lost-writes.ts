@@ -1,5 +1,5 @@
 /** Counts and logs the writes that were dropped or have failed, and whose clients get no response that says so. */
-import type { Clock, Logger } from '../../base/index.js';
+import type { Clock, Logger, Timer } from '../../base/index.js';
 
 const logIntervalMs = 10_000;
 const maxLoggedLength = 300;
@@ -8,7 +8,9 @@ export const forbiddenReplyReason = 'the reply subject belongs to the cluster';
 
 export class LostWrites {
   total = 0;
-  private loggedMs = Number.NEGATIVE_INFINITY;
+  /** The latest failure since the last log line. */
+  private unlogged: { readonly subject: string; readonly reason: string } | undefined;
+  private timer: Timer | undefined;
 
   constructor(
     private readonly clock: Clock,
@@ -17,12 +19,26 @@ export class LostWrites {
 
   note(subject: string, reason: string): void {
     this.total++;
-    const nowMs = this.clock.nowMs();
-    if (nowMs - this.loggedMs < logIntervalMs) return;
-    this.loggedMs = nowMs;
+    this.unlogged = { subject, reason };
+    if (this.timer === undefined) this.logAndPause();
+  }
+
+  /** Logs the failures since the last line at once. Each API calls it when it has stopped. */
+  flush(): void {
+    this.timer?.cancel();
+    this.timer = undefined;
+    if (this.unlogged === undefined) return;
+    const { subject, reason } = this.unlogged;
+    this.unlogged = undefined;
     this.logger?.warn(
       { subject: subject.slice(0, maxLoggedLength), reason: reason.slice(0, maxLoggedLength), total: this.total },
       'a write without a usable reply subject has failed: send writes as requests to learn their outcome',
     );
+  }
+
+  private logAndPause(): void {
+    const hasFailures = this.unlogged !== undefined;
+    this.flush();
+    if (hasFailures) this.timer = this.clock.after(logIntervalMs, () => this.logAndPause());
   }
 }

@@ -35,9 +35,8 @@ import {
 import { fixedReception, type Reception } from '../reception/index.js';
 import type { Watches } from '../watch/index.js';
 import {
-  Admission,
+  type Admission,
   type AdmissionLimits,
-  QueueBudget,
   type RequestHandler,
   type Ticket,
   usualLimits,
@@ -60,6 +59,7 @@ import { Responder } from './responder.js';
 import { type Answer, errorAnswer, errorText } from './response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
+import { WatchAdmission } from './watch-admission.js';
 
 export type ServiceOptions = {
   /** The first token or tokens of the API's subjects. The configuration defaults it to `kv`. */
@@ -112,8 +112,7 @@ class KvService implements Service {
   private readonly counters: ReadonlyMap<string, EndpointCounter>;
   readonly responder: Responder;
   readonly ranges: RangeReads;
-  /** Admission control for long polls. */
-  private readonly longPolls: Admission;
+  private readonly watchAdmission: WatchAdmission;
   private readonly watches: ServiceOptions['watches'];
   private readonly beats: Keepalives;
   private readonly leaderless: LeaderlessSubjects;
@@ -140,8 +139,7 @@ class KvService implements Service {
       finish: (received, error) => this.finish(received, error),
     });
     this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits, this.responder.queued);
-    // A long poll keeps its slot for minutes, so there is no queue to wait in.
-    this.longPolls = new Admission(this.clock, 'watches', options.waitingLimits ?? waitingLimits, new QueueBudget(0));
+    this.watchAdmission = new WatchAdmission(this.clock, options.waitingLimits ?? waitingLimits, this.responder.queued);
     this.leaderless = new LeaderlessSubjects(options.map);
     this.watches = options.watches;
     this.beats = new Keepalives(bus, this.clock, nodeId, (subject) => this.responder.mayAnswer(subject));
@@ -310,7 +308,7 @@ class KvService implements Service {
 
   private admissionOf(served: Served, message: BusMessage): Admission {
     const { name, waits, readsRange } = served.endpoint;
-    if (waits === true) return this.longPolls;
+    if (waits === true) return this.watchAdmission.of(served, message);
     if (readsRange === true) {
       const isCount = name === 'count' || (name === 'find' && peek(served, message, isCountingFind) === true);
       return isCount ? this.ranges.counts : this.ranges.pages;
@@ -371,7 +369,7 @@ class KvService implements Service {
   }
 
   stop(): Promise<void> {
-    this.stopping ??= this.drain();
+    this.stopping ??= this.drain().finally(() => this.responder.lostWrites.flush());
     return this.stopping;
   }
 

@@ -246,6 +246,7 @@ export class JetStreamService implements JetStreamApi {
         this.onIdle = resolve;
       });
     }
+    this.responder.lostWrites.flush();
     await this.consumers.stop();
   }
 }

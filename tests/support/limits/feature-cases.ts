@@ -42,7 +42,9 @@ export const featureCases: LimitCases = {
     async run(p) {
       for (let at = 0; at < 20; at++) await p.done(p.subject('put', `${at}`), Buffer.alloc(400_000, 'v'));
       // No machine produces this many full pages in the 3 s that a request waits.
-      const requests = times(3000, (): Request => [p.subject('watch'), { timeoutMs: hangTimeoutMs }]);
+      // A request with a heartbeat subject bypasses the admission queue.
+      const body = { timeoutMs: hangTimeoutMs, beat: '_INBOX.beats' };
+      const requests = times(3000, (): Request => [p.subject('watch'), body]);
       p.checkBusy(await Promise.all(await p.node.sendTogether(requests)), /too many watchers are catching up/);
       const updates = await p.json<object>(p.subject('watch'), {}, { 'Ringraft-Updates-Only': 'true' });
       p.t.match(updates, { events: { length: 0 }, caughtUp: true }, 'a watch of updates needs no backfill');

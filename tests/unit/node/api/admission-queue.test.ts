@@ -138,3 +138,10 @@ test('the ordered requests of all clients get half of the turns', async (t) => {
   const share = started.filter(({ message }) => message.replyTo?.startsWith('a')).length / started.length;
   t.true(share > 0.45 && share < 0.55, `${share}`);
 });
+
+test('the window does not grow while a slow node works through the first requests of a burst', async (t) => {
+  const { admission, send, run } = modelNode(300);
+  send(5000);
+  await run(3);
+  t.is(admission.load, 1024);
+});

@@ -112,11 +112,23 @@ test('every failed write without a usable reply subject is counted, and logged a
     await clock.advance(900);
     t.is(service.responder.counters.apiLostWrites, at + 1, String(fail));
   }
+  t.is(warnings.length, 1);
   await clock.advance(5000);
+  t.like(warnings[1], { total: failures.length }, 'the next line needs no further failure');
   publish('kv.incr.default.k', 'no number');
   await clock.advance(1);
   t.is(warnings.length, 2);
-  t.like(warnings[1], { subject: 'kv.incr.default.k', total: failures.length + 1 });
+  await clock.until(service.stop());
+  t.like(warnings[2], { subject: 'kv.incr.default.k', total: failures.length + 1 });
+});
+
+test('the first requests of new watches are queued, and delay neither other watches nor those of one key', async (t) => {
+  const { bus, clock, service } = await startServiceFixture({ holdsWatches: true });
+  const watch = (body: object) => void bus.request('kv.watch.default', Buffer.from(JSON.stringify(body)));
+  for (let at = 0; at < 100; at++) watch({});
+  for (const body of [{ since: 'token' }, { prefix: 'k', exact: true }, { beat: 'inbox.beat' }]) watch(body);
+  await clock.advance(1);
+  t.is(service.responder.counters.apiQueuedRequests, 100 - 16);
 });
 
 test('the direct client sends a node a limited number of page requests at a time', async (t) => {
@@ -141,4 +153,23 @@ test('the direct client runs a limited number of transactions, and the wait coun
   t.like(await clock.until(transact(50)), { code: 'TIMEOUT', happened: 'no' });
   await clock.until(running);
   t.like(await clock.until(transact(50)), { code: 'TIMEOUT', happened: 'unknown' });
+});
+
+test('transactions that wait for a shard that is down delay none on another shard', async (t) => {
+  const { client, clock, cluster } = await startServiceFixture({ shards: 16 });
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: featureLevels.transactions };
+  await clock.until(client.map());
+  const sent = new Set<string>();
+  cluster.script = ({ key }) => {
+    sent.add(key.toString());
+    return 'lost';
+  };
+  const transact = (...keys: string[]): Promise<unknown> =>
+    client.transact('default', { do: keys.map((key) => ({ op: 'put', key, value })) }).catch(() => {});
+  for (let at = 0; at < 1000; at++) void transact(`{up}${at}`, `{down}${at}`);
+  await clock.advance(10);
+  t.is(sent.size, 512);
+  void transact('{up}');
+  await clock.advance(100);
+  t.true(sent.has('{up}'));
 });

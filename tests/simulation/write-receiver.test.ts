@@ -5,7 +5,7 @@
  * numbered writes. The whole-store simulation covers the real write path.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../src/base/index.js';
+import { newestFeatureLevel, pause } from '../../src/base/index.js';
 import { ReceiverElection } from '../../src/node/jetstream-api/receiver/election.js';
 import type { WriteSink } from '../../src/node/jetstream-api/receiver/intake.js';
 import { ReorderBuffer } from '../../src/node/jetstream-api/receiver/reorder-buffer.js';
@@ -21,10 +21,11 @@ import { World } from './world.js';
 const ids = ['n1', 'n2', 'n3'];
 const commitMs = 3;
 
-async function start(seed: number, hasLeaf: boolean) {
+async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true) {
   const world = new World(seed);
   const network = new Network(world);
   network.weather.jitterMs = 4;
+  network.knowsRemoteStandbys = knowsRemoteStandbys;
   const leadership = { mode: 'packed', node: 'n1', successor: 'n2' };
   const settings = { receivers: 'auto', leaderZones: [] as string[] };
   const map = { level: newestFeatureLevel, nodes: ids.map((id) => ({ id, zone: id })), leadership, settings };
@@ -269,5 +270,39 @@ test('a receiver whose polls wait behind a burst is not replaced', async (t) => 
   nodes[0].sink.isBusy = () => true;
   network.watch = ({ from, to }) => to !== 'n1' || from === 'client';
   await stream(3000);
+  t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] });
+});
+
+test('a standby whose leaf link follows a new leading node takes no writes from the receiver', async (t) => {
+  for (const seed of [1, 2, 3]) {
+    const { nodes, leadership, stream, outcome } = await start(seed, true, false);
+    leadership.node = 'n3';
+    for (const { election } of nodes) election.onMap();
+    nodes[1].leaf?.follow('n3');
+    await stream(700);
+    t.deepEqual(await outcome(), { ...flawless, receivers: ['n3'] }, `seed ${seed}`);
+  }
+});
+
+test('a pause of the receiver for under two seconds fails no write', async (t) => {
+  for await (const { nodes, stream, run, outcome, seed } of clusters()) {
+    nodes[0].life.pause();
+    await run(1700);
+    await stream(290);
+    nodes[0].life.resume();
+    await stream(300);
+    t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] }, seed);
+  }
+});
+
+test('a node does not take the silence of its own nats-server for that of the receiver', async (t) => {
+  const { network, nodes, run, stream, outcome } = await start(1, false);
+  const { bus, life } = nodes[1];
+  const thawed = pause(life.clock, 3000);
+  bus.flush = () => thawed;
+  network.watch = ({ from, to }) => from !== 'n2' && to !== 'n2';
+  await run(3000);
+  network.watch = () => true;
+  await stream(500);
   t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] });
 });

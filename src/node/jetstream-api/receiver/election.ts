@@ -48,8 +48,8 @@ export type ElectionParts = {
 
 /** The times below are counted in ticks, so that a pause of this process is not taken for another's silence. */
 const tickMs = 250;
-/** A failover fails writes, so a busy receiver gets more time than a Raft leader. */
-const silentTicks = 8;
+/** A failover fails writes, so a receiver may pause for 2 s, longer than a Raft leader. */
+const silentTicks = 9;
 const contestedTicks = 4;
 /** The time in which all other nodes leave the queue group to the first receiver. */
 const unsharingTicks = 4;
@@ -119,6 +119,7 @@ export class ReceiverElection {
   private tickedMs: number;
   private pausedSinceMs: number | undefined;
   private timer: Timer | undefined;
+  private isAwaitingServer = false;
   private isStopping = false;
 
   constructor(private readonly parts: ElectionParts) {
@@ -139,9 +140,16 @@ export class ReceiverElection {
     return this.intake?.phase === 'executing';
   }
 
-  /** A new cluster's first writes follow closely on the map that allows one receiver. */
   onMap(): void {
+    if (this.isLeafMoving) void this.standby.standDown();
+    // A new cluster's first writes follow closely on the map that allows one receiver.
     if (this.shared !== undefined && !this.isStopping && allowsOneReceiver(this.parts.map())) this.poll();
+  }
+
+  /** The leaf link follows a new leading node. At that node's server, a standby could take writes from the receiver. */
+  private get isLeafMoving(): boolean {
+    const leading = leadingNodeOf(this.parts.map());
+    return leading !== undefined && leading !== this.receiver?.node && leading !== this.parts.nodeId;
   }
 
   private tick(): void {
@@ -296,7 +304,7 @@ export class ReceiverElection {
     }
     // With packed leaders, the reception moves the link.
     if (server !== undefined && leadingNodeOf(map()) === undefined) leaf?.follow(server);
-    this.standby.standBehind(server);
+    this.standby.standBehind(this.isLeafMoving ? undefined : server);
   }
 
   /** `covered` are the subjects of another receiver, if there is one. */
@@ -308,10 +316,19 @@ export class ReceiverElection {
   }
 
   private watchReceiver(): void {
+    // Silence counts only while this node's own nats-server responds.
     if (!this.parts.bus.isConnected('client')) this.heardTick = this.ticks;
+    else if (this.isAwaitingServer) this.heardTick++;
+    else if (this.ticks - this.heardTick > 1) void this.pingServer();
     if (!this.isEligible) return;
     if (this.ticks - this.heardTick >= silentTicks + this.rank) this.claim('silent');
     else if (this.ticks - this.uncontestedTick >= contestedTicks + this.rank) this.claim('contested');
+  }
+
+  private async pingServer(): Promise<void> {
+    this.isAwaitingServer = true;
+    await this.parts.bus.flush('client').catch(() => {});
+    this.isAwaitingServer = false;
   }
 
   private maintain(intake: Intake): void {

@@ -265,6 +265,25 @@ test('a write may follow its copy slowly, but is refused once a later write has 
   t.deepEqual(delivered, ['slow', 'third', 'fourth']);
 });
 
+test('the second copy of a rerouted write does not give it a later turn', async (t) => {
+  const world = new World(1);
+  const delivered: string[] = [];
+  const { clock } = new Life('n1', world, { rate: 1, wallOffsetMs: 0 });
+  const buffer = new ReorderBuffer(clock, ({ message }) => delivered.push(message.subject));
+  const copy = (subject: string) => {
+    const message = { subject, replyTo: subject, payload: Buffer.alloc(0) } as never;
+    buffer.reserve(message);
+    return { message, arrivedMs: 0 };
+  };
+  copy('a');
+  buffer.start([copy('b'), copy('a')]);
+  copy('late');
+  t.true(buffer.add(copy('c')));
+  await world.runUntil(100);
+  t.false(buffer.add(copy('late')));
+  t.deepEqual(delivered, ['a', 'b', 'c']);
+});
+
 test('a receiver whose polls wait behind a burst is not replaced', async (t) => {
   const { network, nodes, stream, outcome } = await start(1, false);
   nodes[0].sink.isBusy = () => true;

@@ -4,13 +4,21 @@
  *
  * The order comes from a *tap*, a plain subscription beside the queue group, which gets a copy of every write in its
  * publisher's order. A copy only reserves a slot. The queue group alone decides which node executes the write.
+ *
+ * A server that reroutes a write sends the tap a second, late copy. A request is told by its reply subject, and takes its
+ * first slot. Equal writes without one take the last slots, because a former receiver may have executed the first.
  */
 import { createHash } from 'node:crypto';
 import type { Clock, Timer } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import type { ArrivedWrite } from './held-writes.js';
 
-type Slot = { readonly identity: string; readonly reservedMs: number; write?: ArrivedWrite };
+type Slot = {
+  readonly identity: string;
+  readonly isRequest: boolean;
+  readonly reservedMs: number;
+  write?: ArrivedWrite;
+};
 
 /** How long an empty slot delays later writes. Its write has probably gone to a former receiver. */
 const gapMs = 10;
@@ -23,6 +31,8 @@ const identityOf = ({ subject, replyTo, headers, payload }: BusMessage): string 
 export class ReorderBuffer {
   private readonly slots = new Map<number, Slot>();
   private readonly emptySlots = new Map<string, Slot[]>();
+  /** The requests whose turn has passed. */
+  private readonly passed = new Set<string>();
   private first = 0;
   private filled = 0;
   private isStarted = false;
@@ -37,7 +47,7 @@ export class ReorderBuffer {
   reserve(copy: BusMessage): void {
     if (this.isStarted && this.slots.size >= maxSlots) this.shift();
     if (this.slots.size >= maxSlots) return;
-    const slot = { identity: identityOf(copy), reservedMs: this.clock.nowMs() };
+    const slot = { identity: identityOf(copy), isRequest: copy.replyTo !== undefined, reservedMs: this.clock.nowMs() };
     this.slots.set(this.first + this.slots.size, slot);
     const same = this.emptySlots.get(slot.identity);
     if (same === undefined) this.emptySlots.set(slot.identity, [slot]);
@@ -73,7 +83,9 @@ export class ReorderBuffer {
   }
 
   private place(write: ArrivedWrite): boolean {
-    const slot = this.takeEmptySlot(identityOf(write.message), 'pop');
+    const identity = identityOf(write.message);
+    if (this.passed.delete(identity)) return false;
+    const slot = this.takeEmptySlot(identity, write.message.replyTo === undefined ? 'pop' : 'shift');
     if (slot === undefined) return false;
     slot.write = write;
     this.filled++;
@@ -102,10 +114,12 @@ export class ReorderBuffer {
   }
 
   private shift(): void {
-    const { write, identity } = this.slots.get(this.first) as Slot;
+    const { write, identity, isRequest } = this.slots.get(this.first) as Slot;
     this.slots.delete(this.first++);
     if (write === undefined) {
       this.takeEmptySlot(identity, 'shift');
+      if (this.passed.size >= maxSlots) this.passed.clear();
+      if (isRequest) this.passed.add(identity);
       return;
     }
     this.filled--;

@@ -29,7 +29,13 @@ test('a cut route to an advertised server is reported until it heals or the serv
   const source = await start(own.route, link.url);
   const watch = (routeWatcherOf(own.bus) as WatchRoutes)('beat', source.bus.serverOf?.('client') as string);
   let beats = 0;
-  own.bus.subscribe('client', 'beat', () => beats++);
+  own.bus.subscribe('client', '*', () => {
+    beats++;
+    watch.onMessage();
+  });
+  own.bus.publish('client', 'no.subscriber', emptyBytes, { replyTo: 'beat' });
+  await own.bus.flush('client');
+  t.is(beats, 1, 'the watch does not take the "no responders" of a probe');
   const beatUntil = (what: string, isDone: () => boolean) =>
     until(what, () => {
       source.bus.publish('client', 'beat', emptyBytes);

@@ -57,7 +57,13 @@ class Story {
     const { s } = this;
     await s.until(() => node.services !== undefined, 10_000, 'the node starts');
     const connectLeaf = () => (this.hasLeaf ? new SimLeaf(s.cluster.network, node.endpoint as Endpoint) : undefined);
-    const watchRoutes = () => ({ hasCutRoute: () => this.seesCutRoute === node.id, close: () => {} });
+    const watchRoutes = () => {
+      let isCut = false;
+      const onMessage = () => {
+        isCut = this.seesCutRoute === node.id;
+      };
+      return { onMessage, hasCutRoute: () => isCut, close: () => {} };
+    };
     await s.wait(Promise.resolve(node.services?.start({ connectLeaf, watchRoutes })));
   }
 

@@ -21,6 +21,7 @@ export type ConnectionProbesParts = {
   /** Whether the node's Raft messages arrive. */
   readonly hears: (node: NodeId) => boolean;
   readonly onChange: () => void;
+  readonly onResponse?: (subject: string) => void;
 };
 
 type Connection = {
@@ -168,6 +169,7 @@ export class ConnectionProbes {
       if (this.forget(subject.slice(this.inbox.length + 1))) onChange();
       return;
     }
+    if (replyTo === undefined) this.parts.onResponse?.(subject);
     if (payload.length === 0) {
       const known = this.connections.get(subject.slice(this.inbox.length + 1));
       if (known !== undefined && this.hear(known.presence, known.seen)) onChange();

@@ -67,7 +67,9 @@ export class NodeReception implements Reception {
   /** The ticks from which the leaf link's subscriptions count, and at which they end. */
   private leafTicks = { from: 0, until: 0 };
   /** Watches the routes of the server of the cover, or of the connection that would be the cover. */
-  private routes: { readonly key: string; readonly watch: RouteWatch | undefined } | undefined;
+  private routes:
+    | { readonly key: string; readonly subject?: string; readonly watch?: RouteWatch | undefined }
+    | undefined;
   /** Undefined before the start and after the hand-over. */
   private timer: Timer | undefined;
   /** Set while the node is stopping. */
@@ -76,7 +78,14 @@ export class NodeReception implements Reception {
 
   constructor(private readonly parts: NodeReceptionParts) {
     this.subscriptions = new QueueSubscriptions(parts.bus, parts.leaf);
-    this.probes = new ConnectionProbes({ ...parts, own: () => this.own, onChange: () => this.decide() });
+    this.probes = new ConnectionProbes({
+      ...parts,
+      own: () => this.own,
+      onChange: () => this.decide(),
+      onResponse: (subject) => {
+        if (subject === this.routes?.subject) this.routes.watch?.onMessage();
+      },
+    });
     this.own = {
       node: parts.nodeId,
       connection: this.newConnection(),
@@ -263,10 +272,11 @@ export class NodeReception implements Reception {
     const key = `${this.own.connection} ${server} ${cover?.connection} ${cover?.server}`;
     if (key === this.routes?.key) return;
     this.routes?.watch?.close();
+    this.routes = { key };
     // At the cover's own server, this node reaches no other clients than the cover does.
-    const isApart = cover?.server !== undefined && cover.server !== server;
-    const watch = isApart ? watchRoutes?.(this.probes.inboxOf(cover.connection), cover.server) : undefined;
-    this.routes = { key, watch };
+    if (cover?.server === undefined || cover.server === server) return;
+    const subject = this.probes.inboxOf(cover.connection);
+    this.routes = { key, subject, watch: watchRoutes?.(subject, cover.server) };
   }
 
   private findCandidate(): Presence | undefined {

@@ -15,6 +15,8 @@ import type { PooledServer } from './server-pool.js';
 import { serverKey } from './standby-rules.js';
 
 export type RouteWatch = {
+  /** Call it for each message that the lane gets. A second subscription there would take its "no responders". */
+  onMessage(): void;
   hasCutRoute(): boolean;
   close(): void;
 };
@@ -39,7 +41,6 @@ export class NatsRouteWatch implements RouteWatch {
   /** By server. */
   private readonly observers = new Map<string | undefined, Observer>();
   private readonly ownServer: string | undefined;
-  private readonly unsubscribe: () => void;
   private messages = 0;
   private isClosed = false;
 
@@ -49,8 +50,6 @@ export class NatsRouteWatch implements RouteWatch {
     private readonly source: string,
   ) {
     const { connection } = lane;
-    const subscription = connection?.subscribe(subject, undefined, () => this.onMessage());
-    this.unsubscribe = () => subscription && connection?.unsubscribe(subscription);
     this.ownServer = connection?.info && serverKey(connection.info);
     void connection?.closed.then(() => this.close());
   }
@@ -61,11 +60,10 @@ export class NatsRouteWatch implements RouteWatch {
 
   close(): void {
     this.isClosed = true;
-    this.unsubscribe();
     for (const { connection } of this.observers.values()) connection.destroy();
   }
 
-  private onMessage(): void {
+  onMessage(): void {
     this.messages++;
     for (const observer of this.observers.values()) void check(observer);
     for (const server of this.lane.pool.all) {

@@ -250,11 +250,29 @@ story("an error at the deadline names the caller's timeout, not the last request
   t.regex(await failure((tx) => tx.get(bucket, 'a')), / 1000 ms/);
 });
 
-story('a burst of transactions that contend for keys in several shards is served', async (t, { bucket, values }) => {
+/** How long a burst of transactions takes, each of which increments its keys. */
+async function burstMs({ bucket, clock }: Door, length: number, keysOf: (at: number) => string[]): Promise<number> {
+  const beganMs = clock.nowMs();
+  const run = (keys: string[]) => keys.reduce((all, key) => all.incr(key), bucket.transaction()).run();
+  await Promise.all(Array.from({ length }, (_, at) => run(keysOf(at))));
+  return clock.nowMs() - beganMs;
+}
+
+story('transactions that contend for keys in several shards do not keep aborting each other', async (t, door) => {
   const keys = ['a', 'b', 'c', 'd'];
-  const run = (order: readonly string[]) => order.reduce((all, key) => all.incr(key), bucket.transaction()).run();
-  await Promise.all(Array.from({ length: 150 }, (_, at) => run(at % 2 === 0 ? keys : keys.toReversed())));
-  t.deepEqual(await values(...keys), [150, 150, 150, 150]);
+  await burstMs(door, 150, (at) => (at % 2 === 0 ? keys : keys.toReversed()));
+  const steps = door.s.node('n1').host?.status.counters.puts as number;
+  t.true(steps < 150 * 13, `${steps} steps`);
+  t.deepEqual(await door.values(...keys), [150, 150, 150, 150]);
+});
+
+story('contending transactions do not delay those that share only their primary key', async (t, door) => {
+  const aloneMs = await burstMs(door, 50, (at) => ['total', `first${at}`]);
+  const contending = burstMs(door, 30, (at) => ['total', ...(at % 2 === 0 ? 'abcd' : 'dcba')]);
+  while (Number((await door.values('a'))[0] ?? 0) < 10) await pause(door.clock, 1);
+  const besideMs = await burstMs(door, 50, (at) => ['total', `second${at}`]);
+  await contending;
+  t.true(besideMs < 3 * aloneMs, `${besideMs} ms against ${aloneMs}`);
 });
 
 async function createUniqueIndex({ s, clock }: Door): Promise<void> {

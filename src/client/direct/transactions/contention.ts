@@ -3,7 +3,8 @@
  * of aborting each other. Turns (turns.ts) do that between coordinators, at the cost of log entries.
  *
  * Invariants:
- * 1. A transaction that has lost repeatedly opens a queue for its keys. The queue closes when it is empty or stalls.
+ * 1. A transaction that has lost repeatedly opens a queue for the keys that it locks. The queue closes when it is empty or
+ *    stalls.
  * 2. A waiting transaction holds no lock, and correctness never depends on a queue.
  */
 import type { Clock } from '../../../base/index.js';
@@ -16,18 +17,22 @@ const maxHoldMs = 500;
 
 type Queue = { readonly slots: Slots; readonly names: readonly string[]; length: number };
 
+/** The first part is that of the primary shard, which applies it in one step and locks nothing. */
+const lockedNames = (parts: readonly ShardPart[]): string[] =>
+  parts.slice(1).flatMap((part) => [...keysByName(part).keys()]);
+
 export class ContentionQueues {
   private readonly byKey = new Map<string, Queue>();
 
   constructor(private readonly clock: Clock) {}
 
-  isContended(transaction: ShardPart): boolean {
-    return this.byKey.size > 0 && [...keysByName(transaction).keys()].some((name) => this.byKey.has(name));
+  isContended(parts: readonly ShardPart[]): boolean {
+    return this.byKey.size > 0 && lockedNames(parts).some((name) => this.byKey.has(name));
   }
 
   /** Resolves with a function that must be called when the transaction has ended, or with undefined on timeout. */
-  async enter(transaction: ShardPart, timeoutMs: number): Promise<(() => void) | undefined> {
-    const queue = this.queueOf([...keysByName(transaction).keys()]);
+  async enter(parts: readonly ShardPart[], timeoutMs: number): Promise<(() => void) | undefined> {
+    const queue = this.queueOf(lockedNames(parts));
     queue.length++;
     let hasSlot = queue.slots.tryTake() || (await queue.slots.wait(this.clock, timeoutMs));
     if (!hasSlot) {

@@ -163,13 +163,14 @@ export class Coordinator {
     let leaveQueue: (() => void) | undefined;
     try {
       for (let retries = 0; ; retries++) {
-        if (leaveQueue === undefined && (turns.isNeeded || this.meetsContention(transaction))) {
-          leaveQueue = await this.contention.enter(transaction, Math.max(0, deadlineMs - clock.nowMs()));
+        let parts = partsByShard(transaction, routes);
+        if (leaveQueue === undefined && (turns.isNeeded || this.contention.isContended(parts))) {
+          leaveQueue = await this.contention.enter(parts, Math.max(0, deadlineMs - clock.nowMs()));
           if (leaveQueue === undefined) throw locked();
+          parts = partsByShard(transaction, routes);
         }
         const leftMs = deadlineMs - clock.nowMs();
         if (leftMs <= 0) throw locked();
-        const parts = partsByShard(transaction, routes);
         const shards = parts.map((part, at) => shardOf(routes, at === 0 ? transaction.home : keyIn(part)));
         const answer = await this.window.run(shards, leftMs, (ms) =>
           this.round(transaction, parts, request, turns, ms),
@@ -181,11 +182,6 @@ export class Coordinator {
     } finally {
       leaveQueue?.();
     }
-  }
-
-  /** A transaction in one shard locks nothing, so it need not queue. */
-  private meetsContention(transaction: RefusableTransaction): boolean {
-    return this.contention.isContended(transaction) && partsByShard(transaction, this.parts.routes).length > 1;
   }
 
   /** Returns undefined if nothing was changed, and the transaction may be retried. */

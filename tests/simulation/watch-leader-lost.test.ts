@@ -6,8 +6,10 @@
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { wholeBucket } from '../../src/protocol/wire/index.js';
+import { clusterScenario } from './cluster-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
+import { startScenarioService } from './scenario-service.js';
 import { type Serving, ServingWatches } from './serving-watches.js';
 import { pagesOf } from './watch-load.js';
 
@@ -68,4 +70,25 @@ test(
       }
     },
   ),
+);
+
+test(
+  'new watches that wait for a leader do not delay a new watch of a leaderless bucket',
+  clusterScenario({ founders: 3, shards: 2, seeds: [1] }, async (t, s) => {
+    await s.begin();
+    await s.ask({ op: 'createBucket', name: 'carts', mode: 'leaderless' });
+    const service = await startScenarioService(s);
+    await s.run(2000);
+    s.isolate(['n1', 'user', 'watchers'], 0);
+    await s.run(5000);
+    const watchers = s.cluster.network.connect('watchers', s.client.life);
+    for (let at = 0; at < 600; at++) {
+      watchers.publish('client', 'kv.watch.default', Buffer.from('{}'), { replyTo: `_INBOX.${at}.1` });
+    }
+    await s.run(3000);
+    const beganMs = s.world.nowMs;
+    t.like(await service.json('kv.watch.carts', {}), { error: undefined, events: [] });
+    t.true(s.world.nowMs - beganMs < 1000);
+    s.mend();
+  }),
 );

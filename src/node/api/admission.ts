@@ -159,6 +159,14 @@ export class Admission {
     else this.enqueue(handler, message, flow, ahead);
   }
 
+  /** Moves an admitted request into this window if there is room, and returns its new ticket. */
+  takeOver(ticket: Ticket): Ticket | undefined {
+    const { window } = this;
+    if (ticket.pool === window || window.load >= window.size || !this.fits(ticket.bytes)) return undefined;
+    ticket.leave();
+    return this.enter(window, ticket.bytes, undefined);
+  }
+
   /** A request of any size is admitted if no other has a body. */
   private fits(bytes: number): boolean {
     return this.bytes + bytes <= this.limits.maxBytes || this.bytes === 0;

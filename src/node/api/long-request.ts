@@ -4,7 +4,7 @@
  */
 
 import type { TraceParent } from '../../protocol/wire/index.js';
-import type { Ticket } from './admission.js';
+import type { Admission, Ticket } from './admission.js';
 import type { Endpoint, WaitingRequest } from './endpoint.js';
 import type { HeldKeepalive } from './keepalives.js';
 import type { Answer, Form } from './response.js';
@@ -28,13 +28,20 @@ export class LongRequest implements WaitingRequest {
 
   constructor(
     private readonly received: Received,
-    private readonly ticket: Ticket,
+    private ticket: Ticket,
+    /** Undefined once the request has been answered. */
+    private longPolls: Admission | undefined,
     private readonly onSettled: (received: Received, ticket: Ticket, answer: Promise<Answer>) => Promise<void>,
   ) {}
 
   /** Attaches a keepalive, which is released when the request is answered. */
   hold(beat: HeldKeepalive): void {
     this.beat = beat;
+  }
+
+  /** A waiting request must not keep the slot of a new watch. */
+  onWaiting(): void {
+    this.ticket = this.longPolls?.takeOver(this.ticket) ?? this.ticket;
   }
 
   answer(message: Answer): Promise<void> {
@@ -47,6 +54,7 @@ export class LongRequest implements WaitingRequest {
 
   private settle(answer: Promise<Answer>): Promise<void> {
     this.beat?.release();
+    this.longPolls = undefined;
     return this.onSettled(this.received, this.ticket, answer);
   }
 }

@@ -283,7 +283,7 @@ class KvService implements Service {
       const work = endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
       ticket.grow(work.weight);
       if ('wait' in work) {
-        work.wait(serving, new LongRequest(received, ticket, this.onSettled));
+        work.wait(serving, new LongRequest(received, ticket, this.watchAdmission.longPolls, this.onSettled));
         return;
       }
       if ('run' in work) answer = work.run(serving);

@@ -14,7 +14,7 @@ import { peek } from './request.js';
 const listingWindow = { minRequests: 16, maxRequests: 1024 };
 
 export class WatchAdmission {
-  private readonly longPolls: Admission;
+  readonly longPolls: Admission;
   private readonly ofPrefixes: Admission;
   /** A client that waits for a lock watches one key, and must not wait behind listings. */
   private readonly ofKeys: Admission;

@@ -13,6 +13,7 @@
  */
 import { type Clock, RingraftError, type WorkLimits, WorkQueue, type WorkTurn } from '../../base/index.js';
 import type { Selection } from './prefix-index.js';
+import type { ResponseSink } from './watcher-groups.js';
 
 const shared = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, maxSharedTurnMs: 100 };
 
@@ -83,17 +84,18 @@ export class ReadAdmission {
   constructor(
     readonly queues: ReadQueues,
     private readonly endsMs: number,
+    private readonly request?: Pick<ResponseSink, 'onWaiting'>,
   ) {}
 
   /** Rejects with BUSY. */
   async take(kind: ReadKind): Promise<void> {
     if (this.held?.has(kind) === true || this.held?.has('backfills') === true) return;
-    if (kind === 'backfills' || kind === 'changes') this.release();
+    if (kind === 'backfills' || kind === 'changes') this.endTurns();
     const turn = await this.queues.admit(kind, Math.max(this.endsMs, this.queues.clock.nowMs() + minReadMs));
     // A request that starts over after a split may have been queued twice.
     this.held?.get(kind)?.end();
     this.held = (this.held ?? new Map()).set(kind, turn);
-    if (this.isClosed) this.release();
+    if (this.isClosed) this.endTurns();
   }
 
   /** Makes `close` keep the request's admission slots until this read has finished. */
@@ -119,7 +121,13 @@ export class ReadAdmission {
     return false;
   }
 
+  /** Call it before the request waits. */
   release(): void {
+    this.endTurns();
+    this.request?.onWaiting?.();
+  }
+
+  private endTurns(): void {
     const { held } = this;
     this.held = undefined;
     for (const turn of held?.values() ?? []) turn.end();
@@ -132,6 +140,6 @@ export class ReadAdmission {
   close(sending: readonly unknown[] = []): void {
     if (this.isClosed) return;
     this.isClosed = true;
-    if (this.held !== undefined) void Promise.all([...sending, this.reading]).finally(() => this.release());
+    if (this.held !== undefined) void Promise.all([...sending, this.reading]).finally(() => this.endTurns());
   }
 }

@@ -21,6 +21,8 @@ export type ResponseSink<Message = unknown> = {
   /** May return a promise that resolves when the message has left the node, or was refused. */
   answer(message: Message): unknown;
   fail(reason: unknown): void;
+  /** Called when the request holds no read turn, and may wait long for a change or a leader. */
+  onWaiting?(): void;
 };
 
 /** One waiting request. */

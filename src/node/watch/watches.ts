@@ -212,7 +212,7 @@ export class Watches {
     if (query.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
     if (isLeaderless(bucket) || isOrdered(bucket)) {
       const events = pages.begin();
-      const turns = new ReadAdmission(this.reads, this.parts.clock.nowMs() + timeoutMs);
+      const turns = new ReadAdmission(this.reads, this.parts.clock.nowMs() + timeoutMs, asker);
       const hasLineage = pages.hasLineage === true && query.isForSite !== true;
       const identity = hasLineage ? identityIn(this.parts.map.current, bucket.id) : undefined;
       const active = { ...query, events, turns, identity, foreign };
@@ -233,7 +233,7 @@ export class Watches {
     const group = new WatcherGroup(selection, pages, [{ endsMs, asker: asker as ResponseSink }]);
     const asked = { since, isFresh, isFromNow, isStrict, foreign, hasBeat };
     const parts = this.partsOf(bucket);
-    const turns = new ReadAdmission(this.reads, endsMs);
+    const turns = new ReadAdmission(this.reads, endsMs, asker);
     const serve = (): Promise<void> =>
       this.serve(parts, group, { ...asked, turns, timeoutMs: Math.max(0, endsMs - clock.nowMs()) });
     // A request without a token is a backfill. It waits for admission before it starts, because it then takes much less

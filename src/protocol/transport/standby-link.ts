@@ -26,7 +26,7 @@ const retry = { firstMs: 50, factor: 1.5, maxMs: 30_000 };
 /** The time for the other servers to learn of the subscriptions that replace those of a former connection. */
 const overlapMs = 100;
 const noServer =
-  "no leaf connection stands behind the receiver's nats-server: jetstreamLeafServers must name that server or, " +
+  "no leaf connection stands behind the receiver's nats-server: if this lasts, jetstreamLeafServers must name that server or, " +
   'from nats-server 2.10.23 on, another of its cluster';
 
 type Link = {

@@ -86,7 +86,7 @@ const settings: Settings = {
   },
   receivers: {
     name: 'receivers',
-    meaning: 'auto: one node receives requests where that is possible; all: every node does',
+    meaning: 'auto: one node receives requests where possible; all: every node does, and JetStream writes can swap',
     parse: (text) => parseWord(text, 'receivers', receiversSettings),
     format: String,
   },

@@ -36,6 +36,7 @@ export const set: Command = {
         '$0 cluster set snapshotBytesPerSecond=64MiB rebalance=off',
         'sizes take a unit, switches take on or off',
       )
+      .example('$0 cluster set leaders=auto', 'let one node lead every shard until it is saturated')
       .example('$0 cluster set leaderZones=z1,z2', 'preferred zones for leaders; leaderZones= clears them')
       .example('$0 cluster set leaderRegions=eu,us', 'preferred regions, which take precedence over zones')
       .example('$0 cluster set replication=5', 'set the replication factor; `shard moves` shows the progress')

@@ -13,7 +13,6 @@
  */
 import { type Clock, RingraftError, type WorkLimits, WorkQueue, type WorkTurn } from '../../base/index.js';
 import type { Selection } from './prefix-index.js';
-import type { ResponseSink } from './watcher-groups.js';
 
 const shared = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, maxSharedTurnMs: 100 };
 
@@ -84,7 +83,7 @@ export class ReadAdmission {
   constructor(
     readonly queues: ReadQueues,
     private readonly endsMs: number,
-    private readonly request?: Pick<ResponseSink, 'onWaiting'>,
+    private readonly request?: { onWaiting?(): void },
   ) {}
 
   /** Rejects with BUSY. */

@@ -114,6 +114,7 @@ async function* clusters() {
   }
 }
 
+const messageOf = (subject: string) => ({ subject, replyTo: 'inbox', payload: Buffer.alloc(0) }) as never;
 const flawless = { misordered: 0, failed: 0, noResponders: 0 };
 
 test('the receiver follows the leading node, and hands over when it stops, without failing a write', async (t) => {
@@ -254,7 +255,6 @@ test('a write may follow its copy slowly, but is refused once a later write has 
   const delivered: string[] = [];
   const { clock } = new Life('n1', world, { rate: 1, wallOffsetMs: 0 });
   const buffer = new ReorderBuffer(clock, ({ message }) => delivered.push(message.subject));
-  const messageOf = (subject: string) => ({ subject, payload: Buffer.alloc(0) }) as never;
   const add = (subject: string) => buffer.add({ message: messageOf(subject), arrivedMs: 0 });
   buffer.start([]);
   for (const subject of ['slow', 'passed', 'third', 'fourth']) buffer.reserve(messageOf(subject));
@@ -265,23 +265,21 @@ test('a write may follow its copy slowly, but is refused once a later write has 
   t.deepEqual(delivered, ['slow', 'third', 'fourth']);
 });
 
-test('the second copy of a rerouted write does not give it a later turn', async (t) => {
+test('a write that overtakes its copy takes the turn of the copy, and one without a copy keeps its own', async (t) => {
   const world = new World(1);
   const delivered: string[] = [];
   const { clock } = new Life('n1', world, { rate: 1, wallOffsetMs: 0 });
   const buffer = new ReorderBuffer(clock, ({ message }) => delivered.push(message.subject));
-  const copy = (subject: string) => {
-    const message = { subject, replyTo: subject, payload: Buffer.alloc(0) } as never;
-    buffer.reserve(message);
-    return { message, arrivedMs: 0 };
-  };
-  copy('a');
-  buffer.start([copy('b'), copy('a')]);
-  copy('late');
-  t.true(buffer.add(copy('c')));
+  const writeOf = (subject: string) => ({ message: messageOf(subject), arrivedMs: 0 });
+  buffer.reserve(messageOf('b'));
+  buffer.start([...'bad'].map(writeOf), 2);
+  for (const subject of 'ce') buffer.add(writeOf(subject));
+  for (const subject of 'cde') buffer.reserve(messageOf(subject));
+  t.is(delivered.join(''), 'abcde');
+  for (const subject of 'fg') buffer.add(writeOf(subject));
+  buffer.reserve(messageOf('g'));
   await world.runUntil(100);
-  t.false(buffer.add(copy('late')));
-  t.deepEqual(delivered, ['a', 'b', 'c']);
+  t.is(delivered.join(''), 'abcdefg');
 });
 
 test('a receiver whose polls wait behind a burst is not replaced', async (t) => {

@@ -373,8 +373,16 @@ export class ReceiverElection {
       intake.isEstablished = true;
       this.staysUntilTick = this.ticks + bridgingTicks;
     }
+    this.change(this.takeOver(intake, former));
+  }
+
+  private async takeOver(intake: Intake, former: string): Promise<void> {
+    // Until every server knows the tap, writes must have only one path to this node.
+    if (this.standby.isSubscribed) await intake.settle();
+    if (this.intake !== intake) return;
     this.join(intake);
-    this.change(intake.settle().then(() => this.begin(intake, former)));
+    await intake.settle();
+    await this.begin(intake, former);
   }
 
   private onInvite(receiver: NodeId, epoch: number): boolean {

@@ -22,6 +22,10 @@ export class HeldWrites {
     return this.writes[0]?.arrivedMs;
   }
 
+  get length(): number {
+    return this.writes.length;
+  }
+
   add(write: ArrivedWrite): void {
     const { message } = write;
     if (this.bytes >= this.maxBytes) {

@@ -57,6 +57,8 @@ export class Intake implements Tenure {
   /** The longest round trip between nodes in this hand-over. */
   roundTripMs = 0;
   private readonly createdMs: number;
+  /** The number of held writes before the last flush. */
+  private settledWrites = 0;
   private member: { readonly subscription: BusSubscription; readonly weight: number } | undefined;
   private tap: { readonly subscription: BusSubscription; readonly buffer: ReorderBuffer; untilMs: number } | undefined;
   private forward: ((write: BusMessage) => boolean) | undefined;
@@ -110,6 +112,7 @@ export class Intake implements Tenure {
   async settle(): Promise<void> {
     const { bus, clock } = this.parts;
     await pause(clock, settleMs + Math.min(2 * this.roundTripMs, quietMs));
+    this.settledWrites = this.parts.held.length;
     await bus.flush('client').catch(() => {});
   }
 
@@ -118,7 +121,7 @@ export class Intake implements Tenure {
     if (this.phase !== 'holding') return;
     this.phase = 'executing';
     const { held, reject } = this.parts;
-    for (const write of this.keepTap().start(held.take())) reject(write);
+    for (const write of this.keepTap().start(held.take(), this.settledWrites)) reject(write);
   }
 
   /** Called regularly while executing. A weight above 1 means that a silent node may still be in the queue group. */
@@ -136,11 +139,13 @@ export class Intake implements Tenure {
   }
 
   private keepTap(): ReorderBuffer {
-    const { bus, clock, subjects } = this.parts;
+    const { bus, clock, subjects, nodeId } = this.parts;
     if (this.tap === undefined) {
       const buffer = new ReorderBuffer(clock, (write) => this.execute(write));
+      // A plain subscription would get a second copy of each rerouted write, out of order.
+      const queue = `tap-${nodeId}-${this.epoch}`;
       const subscription = subjects.subscribeAll((subject) =>
-        bus.subscribe('client', subject, (copy) => buffer.reserve(copy)),
+        bus.subscribe('client', subject, (copy) => buffer.reserve(copy), { queue }),
       );
       this.tap = { subscription, buffer, untilMs: 0 };
       if (this.phase === 'executing') buffer.start([]);

@@ -23,6 +23,10 @@ export class Standby {
 
   constructor(private readonly parts: StandbyParts) {}
 
+  get isSubscribed(): boolean {
+    return this.subscription !== undefined && this.subscription.refusal === undefined;
+  }
+
   /** Called regularly with the receiver's nats-server. */
   standBehind(server: string | undefined): void {
     const { leaf, subjects, hold } = this.parts;
@@ -33,8 +37,7 @@ export class Standby {
 
   private probeLater(): void {
     const { clock, probe } = this.parts;
-    const isSubscribed = this.subscription !== undefined && this.subscription.refusal === undefined;
-    this.timer = isSubscribed
+    this.timer = this.isSubscribed
       ? undefined
       : clock.after(probeEveryMs, () => {
           probe();

@@ -323,3 +323,17 @@ test('a node does not take the silence of its own nats-server for that of the re
   await stream(500);
   t.deepEqual(await outcome(), { ...flawless, receivers: ['n1'] });
 });
+
+test('a standby that takes over never leaves the writes to its tap alone', async (t) => {
+  for (const event of ['the leaf link fails', 'a third node leads']) {
+    const { nodes, leadership, stream, outcome } = await start(2, true);
+    nodes[0].crash();
+    if (event === 'the leaf link fails') await nodes[1].leaf?.close();
+    await stream(20);
+    if (event === 'a third node leads') leadership.node = 'n3';
+    nodes[1].election.onMap();
+    await stream(700);
+    const { failed, noResponders } = await outcome();
+    t.true(failed - noResponders < 25, `${event}: ${failed - noResponders} writes lost`);
+  }
+});

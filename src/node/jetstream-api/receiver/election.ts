@@ -141,7 +141,7 @@ export class ReceiverElection {
   }
 
   onMap(): void {
-    if (this.isLeafMoving) void this.standby.standDown();
+    if (this.intake === undefined && this.isLeafMoving) void this.standby.standDown();
     // A new cluster's first writes follow closely on the map that allows one receiver.
     if (this.shared !== undefined && !this.isStopping && allowsOneReceiver(this.parts.map())) this.poll();
   }

@@ -19,18 +19,24 @@ const probeEveryMs = 50;
 export class Standby {
   private subscription: BusSubscription | undefined;
   private draining: Promise<void> = Promise.resolve();
+  private server: string | undefined;
   private timer: Timer | undefined;
 
   constructor(private readonly parts: StandbyParts) {}
 
   get isSubscribed(): boolean {
-    return this.subscription !== undefined && this.subscription.refusal === undefined;
+    return this.isBehind && this.subscription !== undefined && this.subscription.refusal === undefined;
+  }
+
+  private get isBehind(): boolean {
+    return this.server !== undefined && this.parts.leaf?.standsBehind(this.server) === true;
   }
 
   /** Called regularly with the receiver's nats-server. */
   standBehind(server: string | undefined): void {
     const { leaf, subjects, hold } = this.parts;
-    if (server === undefined || leaf?.standsBehind(server) !== true) this.unsubscribe();
+    this.server = server;
+    if (leaf === undefined || !this.isBehind) this.unsubscribe();
     else this.subscription ??= subjects.subscribeAll((subject, queue) => leaf.subscribe(subject, queue, hold));
     if (this.timer === undefined) this.probeLater();
   }

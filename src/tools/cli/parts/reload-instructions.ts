@@ -18,7 +18,7 @@ const isTaken =
   'its log says whether it took it: "Reloaded server configuration", or "Failed to reload", and then nothing of it is in force';
 
 const ofLocalCluster =
-  'a server that `kvctl up` started is for this machine alone, whatever the address: it takes the rest by a reload';
+  'a server that `kvctl up` started is for this machine alone, whatever the address: it takes the rest by a reload, except a new leafnode port';
 
 type Changed = Pick<Secured, 'directory' | 'state' | 'needsRestart'>;
 

@@ -59,8 +59,9 @@ export type {
   TransactionWork,
   Where,
   WriteOptions,
-} from './client/direct/index.js';
-export { connectClient, consistencies } from './client/direct/index.js';
+} from './client/core/index.js';
+export { consistencies } from './client/core/index.js';
+export { connectClient } from './client/direct/index.js';
 export type { Elected, Held, KeptLease } from './client/locks/index.js';
 export * from './client/sdk/index.js';
 export { type Bus, connectNats, type Lane, type NatsOptions } from './protocol/transport/index.js';

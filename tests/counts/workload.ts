@@ -1,5 +1,5 @@
 /** The fixed workloads, and the counts that they produce. */
-import type { GetResult } from '../../src/client/direct/index.js';
+import type { GetResult } from '../../src/client/core/index.js';
 import { type Leg, type LegCounts, legs } from './counted-bus.js';
 import type { CountedCluster } from './counted-cluster.js';
 import { bucket } from './counted-cluster.js';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { isRingraftError, messageOf, randomBetween, seededRandom } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { ClusterMap, NodeStatus } from '../../src/protocol/wire/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { runToEnd, unlessStopped } from '../support/program-runner.js';

@@ -15,7 +15,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../src/base/index.js';
-import type { GetResult, RingraftClient } from '../../src/client/direct/index.js';
+import type { GetResult, RingraftClient } from '../../src/client/core/index.js';
 import { valueWritten } from './values.js';
 import type { Violations } from './violations.js';
 

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, type Random, randomBetween } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { NodeProcess, TestCluster } from '../support/cluster.js';
 import type { Violations } from './violations.js';
 

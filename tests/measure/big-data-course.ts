@@ -1,6 +1,6 @@
 /** The steps that `big-data` takes one cluster through. Every value that is read is verified. */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { numberedKey } from '../../src/tools/load-generator/index.js';
 import { DataSet } from './data-set.js';
 import { inSeconds, summaryOf } from './figures.js';

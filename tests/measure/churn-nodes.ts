@@ -7,7 +7,7 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, type Random, randomBetween } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { ClusterView, ManagerRequest } from '../../src/protocol/wire/index.js';
 import type { Violations } from '../crash/violations.js';
 import type { MeasuredCluster } from './measured-cluster.js';

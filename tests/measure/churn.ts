@@ -6,7 +6,7 @@
 import { randomInt } from 'node:crypto';
 import { seededRandom } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/quantities.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { ChurnHistory } from './churn-history.js';
 import { ChurnNodes } from './churn-nodes.js';
 import { FailoverWriter, type WriteTotals } from './failover-writer.js';

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { formatCount } from '../../src/base/text/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
-import type { KeyClient, RingraftClient } from '../../src/client/direct/index.js';
+import type { KeyClient, RingraftClient } from '../../src/client/core/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { inPieces } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';

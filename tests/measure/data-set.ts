@@ -9,7 +9,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { isRingraftError, seededRandom } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import type { Violations } from '../crash/violations.js';
 import { readBack } from './keys.js';

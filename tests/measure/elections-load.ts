@@ -6,7 +6,7 @@
  * 2. Sequence numbers grow, so a lost write shows as an older number.
  */
 import { messageOf, systemClock } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { LatencyHistogram, LoadRun } from '../../src/tools/load-generator/index.js';
 import type { Violations } from '../crash/violations.js';
 import { anyFailure } from './failures.js';

@@ -5,7 +5,7 @@
  * Invariant: every write has its own key, so a lost write is not masked by the next.
  */
 import { isRingraftError, messageOf, systemClock } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { LoadRun } from '../../src/tools/load-generator/index.js';
 import type { Violations } from '../crash/violations.js';
 import { anyFailure } from './failures.js';

@@ -4,7 +4,7 @@
  * Then the node is restarted, the cluster settles, and the next node is killed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { FailoverWriter, type WriteTotals } from './failover-writer.js';
 import { inMs, inSeconds, rounded, type Summary, summaryOf } from './figures.js';
 import { tagsOf } from './keys.js';

@@ -3,7 +3,7 @@
  * their preferred nodes and all Raft groups are quiescent, then leave the cluster alone and compare before with after.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { NodeStatus } from '../../src/protocol/wire/index.js';
 import { rounded } from './figures.js';
 import { NotYet, type Survey, termsOf } from './measured-cluster.js';

@@ -1,5 +1,5 @@
 /** Keys of a chosen shard, and reading many back. */
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { initHash, ringHash } from '../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import { inPieces } from '../../src/tools/load-generator/index.js';

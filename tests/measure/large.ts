@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { systemClock, systemRandom } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
 import { KeyChooser, LatencyHistogram, LoadRun } from '../../src/tools/load-generator/index.js';
 import { inMs, type Summary } from './figures.js';

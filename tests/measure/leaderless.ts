@@ -4,7 +4,7 @@
  */
 import { seededRandom, systemClock } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/quantities.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { inPieces, KeyChooser, LoadRun, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import { rounded, summaryOf } from './figures.js';
 import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';

@@ -7,7 +7,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { ClusterMap, NodeStatus } from '../../src/protocol/wire/index.js';
 import type { Violations } from '../crash/violations.js';
 import type { TestCluster } from '../support/cluster.js';

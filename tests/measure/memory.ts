@@ -5,7 +5,7 @@
  */
 import { isRingraftError } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { inPieces } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import type { TestClusterOptions } from '../support/cluster.js';

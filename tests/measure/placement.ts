@@ -1,5 +1,5 @@
 /** Reads the manager's view of a cluster, and waits until the placement is complete. */
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { fairShares } from '../../src/protocol/ring/index.js';
 import type { ClusterMap, ClusterSettings, ClusterView, MapChange } from '../../src/protocol/wire/index.js';
 import type { Violations } from '../crash/violations.js';

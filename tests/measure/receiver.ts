@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { highest, messageOf } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { leadingNodeOf } from '../../src/protocol/wire/index.js';
 import { leafPortAt } from '../../src/tools/local-cluster/broker-cluster.js';
 import { freePorts } from '../../src/tools/local-cluster/index.js';

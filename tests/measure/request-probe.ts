@@ -5,7 +5,7 @@
  * Invariant: every write has its own key, so a lost write is not masked by the next.
  */
 import { emptyBytes } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { BrokerRequests } from '../../src/harness/benchmarks/jetstream/broker-request.js';
 import { PeerError } from '../../src/harness/benchmarks/peer.js';
 import { type BusMessage, connectNats } from '../../src/protocol/transport/index.js';

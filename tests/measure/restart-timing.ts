@@ -1,5 +1,5 @@
 /** One restart of nodes, timed from the start of their processes. */
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { homeOf, NotYet, type Survey } from './measured-cluster.js';
 import { bucket, operationTimeoutMs, type Stage } from './program.js';
 

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect, text } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { inMs, summaryOf } from './figures.js';

@@ -4,7 +4,7 @@
  */
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { messageOf, systemClock, systemRandom } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { KeyChooser, LatencyHistogram, LoadRun, type Operate } from '../../src/tools/load-generator/index.js';
 import type { Violations } from '../crash/violations.js';
 import type { DataSet } from './data-set.js';

@@ -1,7 +1,7 @@
 /** Clusters that run side by side and receive puts in turns. Each turn is compared with that of the first cluster. */
 
 import { formatCount } from '../../src/base/text/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { numberedKey } from '../../src/tools/load-generator/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { rounded, summaryOf } from './figures.js';

@@ -1,7 +1,7 @@
 /** Shared code of the programs that disturb a filled cluster under a steady load. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatCount } from '../../src/base/text/quantities.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { DataSet } from './data-set.js';
 import type { Survey } from './measured-cluster.js';
 import { operationTimeoutMs, type Stage } from './program.js';

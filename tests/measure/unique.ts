@@ -3,7 +3,7 @@
  * index and one with a unique index. All get the same puts of new keys, in turns, and the processor time of every process is summed over the turns.
  */
 import { messageOf } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { allNew } from '../support/cluster.js';

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { ClusterView, ManagerRequest, NodeView, ShardStatus } from '../../src/protocol/wire/index.js';
 import { kvdPath, runProgram, TestCluster } from '../support/cluster.js';
 import { readyCluster } from '../support/ready-cluster.js';

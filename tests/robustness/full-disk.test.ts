@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, readdirSync, statSync, truncateSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import t, { type Test } from '#tap';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { SmallDisk } from '../../src/tools/faults/index.js';
 import { allNew, TestCluster } from '../support/cluster.js';
 import { withoutSmallDisk as skip } from '../support/small-disk.js';

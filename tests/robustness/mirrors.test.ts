@@ -7,7 +7,7 @@
 import t from '#tap';
 import { systemClock } from '../../src/base/index.js';
 import { fetchBucket } from '../../src/client/admin/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { ClusterTarget, endMirror } from '../../src/client/mirror/index.js';
 import { rulesOfBucket } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';

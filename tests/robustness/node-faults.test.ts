@@ -5,7 +5,7 @@
  */
 import { join } from 'node:path';
 import t from '#tap';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import {
   type NodeFaults,
   type NodeFaultsSeen,

@@ -6,7 +6,8 @@
  */
 import test from '#ava';
 import { systemShardId } from '../../src/base/index.js';
-import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
+import { type RingraftClient } from '../../src/client/core/index.js';
+import { connectClient } from '../../src/client/direct/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import type { ManagerRequest, RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { ClusterScenario } from './cluster-scenario.js';

@@ -5,7 +5,7 @@
  */
 
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { Ledger } from '../../src/harness/chaos/judges/index.js';
 import type { CheckpointPart, MapBucket } from '../../src/protocol/wire/index.js';
 import { decidedAt } from '../../src/tools/backup/contents.js';

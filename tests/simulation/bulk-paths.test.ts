@@ -4,7 +4,8 @@
  */
 import test from '#ava';
 import { runBucketCommand } from '../../src/client/admin/index.js';
-import { inBulk, pagedWritesOf } from '../../src/client/direct/index.js';
+import { inBulk } from '../../src/client/core/index.js';
+import { pagedWritesOf } from '../../src/client/routing/index.js';
 import { type MapShard, middleOf } from '../../src/protocol/wire/index.js';
 import { gzip } from '../../src/tools/backup/gzip.js';
 import { createBackup, findChain, restoreBackup } from '../../src/tools/backup/index.js';

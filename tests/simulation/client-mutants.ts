@@ -1,5 +1,5 @@
 /** Mutants of the direct client, which the whole-store simulation finds; see `mutants.ts`. */
-import { RoutingTable } from '../../src/client/direct/routing-table.js';
+import { RoutingTable } from '../../src/client/routing/routing-table.js';
 import { HistoryCheck } from '../../src/node/multiraft/map/history-check.js';
 import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';
 

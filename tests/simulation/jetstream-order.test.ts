@@ -4,8 +4,9 @@
  */
 import test, { type ExecutionContext } from '#ava';
 import { emptyBytes, isRingraftError, type ShardId, storedKeyIn } from '../../src/base/index.js';
-import { type RingraftClient, stampedCallsOf, writeOperation } from '../../src/client/direct/index.js';
-import { neverHolds, stepOperation } from '../../src/client/direct/transactions/steps.js';
+import { type RingraftClient, writeOperation } from '../../src/client/core/index.js';
+import { stampedCallsOf } from '../../src/client/routing/index.js';
+import { neverHolds, stepOperation } from '../../src/client/routing/transactions/steps.js';
 import { fenceOperation } from '../../src/node/jetstream-api/ordering/fences.js';
 import { WriteOrder } from '../../src/node/jetstream-api/ordering/write-order.js';
 import type { Fence } from '../../src/node/jetstream-api/receiver/tenure.js';

@@ -2,7 +2,7 @@
 import test from '#ava';
 import { levelFor } from '../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../src/client/admin/index.js';
-import { inBulk, type ScanItem } from '../../src/client/direct/index.js';
+import { inBulk, type ScanItem } from '../../src/client/core/index.js';
 import { KeyChange, type MapShard, middleOf } from '../../src/protocol/wire/index.js';
 import { type ImportedRecord, storeRecords } from '../../src/tools/import-export/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';

@@ -3,7 +3,7 @@
  * throws a `Violation` unless the watchers are reset for the right reasons and end up with the cluster's data.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { GetResult, RingraftClient } from '../../src/client/direct/index.js';
+import type { GetResult, RingraftClient } from '../../src/client/core/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import {
   KeyChange,

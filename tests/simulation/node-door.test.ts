@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { isRingraftError, newestFeatureLevel } from '../../src/base/index.js';
-import { type BatchOperation, consistencies, type RingraftClient } from '../../src/client/direct/index.js';
+import { type BatchOperation, consistencies, type RingraftClient } from '../../src/client/core/index.js';
 import { type OperationDescription, operations } from '../../src/protocol/operations/index.js';
 import { scenario } from './scenario.js';
 import { scenarioBucket as bucket } from './scenario-client.js';

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../src/base/index.js';
-import type { TransactionRequest } from '../../src/client/direct/index.js';
-import { UniqueChecks } from '../../src/client/direct/unique/checks.js';
+import type { TransactionRequest } from '../../src/client/core/index.js';
+import { UniqueChecks } from '../../src/client/routing/unique/checks.js';
 import { reusedIdWords } from '../../src/node/multiraft/operations/results.js';
 import type { ManagerRequest } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';

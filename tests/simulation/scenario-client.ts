@@ -2,12 +2,12 @@
 import { isRingraftError, type Random } from '../../src/base/index.js';
 import {
   type Consistency,
-  connectClient,
   type LookUpResult,
   type ReadOptions,
   type RingraftClient,
   type WriteOptions,
-} from '../../src/client/direct/index.js';
+} from '../../src/client/core/index.js';
+import { connectClient } from '../../src/client/direct/index.js';
 import type { OperationRecord } from '../../src/harness/checker/index.js';
 import { Life } from './life.js';
 import type { Network } from './network.js';

@@ -1,6 +1,6 @@
 /** The watch service of each node incarnation, for workloads that call it directly. */
 import { type NodeId, randomBetween } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { Watches } from '../../src/node/watch/index.js';
 import type { Life } from './life.js';
 import type { SimNode } from './sim-node.js';

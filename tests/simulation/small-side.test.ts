@@ -6,7 +6,8 @@
 import test from '#ava';
 import { levelFor, newestFeatureLevel } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
-import { connectClient, type KeyClient } from '../../src/client/direct/index.js';
+import { type KeyClient } from '../../src/client/core/index.js';
+import { connectClient } from '../../src/client/direct/index.js';
 import { copiesRest } from './leaderless-scenario.js';
 import { Life } from './life.js';
 import type { Endpoint, Passage } from './network.js';

@@ -4,7 +4,8 @@
  */
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../src/base/index.js';
-import { inSnapshot, type ScanItem, type ScanOptions, snapshotsOf } from '../../src/client/direct/index.js';
+import { inSnapshot, type ScanItem, type ScanOptions } from '../../src/client/core/index.js';
+import { snapshotsOf } from '../../src/client/routing/index.js';
 import { maxPauseMs, pausedShare } from '../../src/node/multiraft/backups/scan-pauses.js';
 import {
   maxSnapshotAgeMs,

@@ -8,7 +8,7 @@ import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { isRingraftError, pause, randomBetween } from '../../src/base/index.js';
 import { connectRequests, type Watcher } from '../../src/client/api/index.js';
-import type { KeyClient, TransactionRequest } from '../../src/client/direct/index.js';
+import type { KeyClient, TransactionRequest } from '../../src/client/core/index.js';
 import { Bucket } from '../../src/client/sdk/bucket.js';
 import { json, type Transacting, type TransactionCallOptions, text } from '../../src/client/sdk/index.js';
 import { transact } from '../../src/client/sdk/transact.js';

@@ -1,5 +1,5 @@
 /** Mutants of transactions, some modelled on bugs of other systems; see `mutants.ts`. */
-import { UniqueChecks } from '../../src/client/direct/unique/checks.js';
+import { UniqueChecks } from '../../src/client/routing/unique/checks.js';
 import { WriteBarrier } from '../../src/node/multiraft/backups/write-barrier.js';
 import type { Group } from '../../src/node/multiraft/groups/group.js';
 import { ShardWrites } from '../../src/node/multiraft/operations/writes.js';

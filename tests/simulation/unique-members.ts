@@ -1,6 +1,6 @@
 /** Keys that compete for a few unique emails. An atomic read of all keys must find no duplicate. */
 import { isRingraftError, type Random, randomBetween, systemShardId } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { BucketIndex, MapBucket } from '../../src/protocol/wire/index.js';
 import type { SimNode } from './sim-node.js';
 

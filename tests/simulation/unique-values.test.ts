@@ -7,8 +7,8 @@
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../src/base/index.js';
 import { createUniqueIndex } from '../../src/client/admin/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
-import { UniqueChecks } from '../../src/client/direct/unique/checks.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
+import { UniqueChecks } from '../../src/client/routing/unique/checks.js';
 import type { ManagerRequest, TransactionOperation } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { ScenarioClient } from './scenario-client.js';

@@ -3,7 +3,8 @@
  * constrains the checker tightly.
  */
 import { type Clock, isRingraftError, pause, type Random, RingraftError, randomBetween } from '../../src/base/index.js';
-import { connectClient, type GetResult, type RingraftClient } from '../../src/client/direct/index.js';
+import { type GetResult, type RingraftClient } from '../../src/client/core/index.js';
+import { connectClient } from '../../src/client/direct/index.js';
 import type { OperationRecord } from '../../src/harness/checker/index.js';
 import type { LocalChannel } from '../../src/protocol/transport/index.js';
 import type { Life } from './life.js';

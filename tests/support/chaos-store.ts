@@ -24,7 +24,7 @@ import type {
   TransactionResult,
   TransactionWork,
   WriteOptions,
-} from '../../src/client/direct/index.js';
+} from '../../src/client/core/index.js';
 import { equalArcs } from '../../src/protocol/ring/index.js';
 import { aBucket, aClusterMap, aMapShard } from './maps.js';
 

@@ -1,6 +1,6 @@
 /** Shared checks of `edit` for every key client, against real nodes. Buckets and keys are as in `merging-checks.ts`. */
 import assert from 'node:assert/strict';
-import type { Change } from '../../src/client/direct/index.js';
+import type { Change } from '../../src/client/core/index.js';
 import type { MergingCheck } from './merging-checks.js';
 
 const binary = Buffer.of(0xff, 0);

@@ -18,8 +18,8 @@ import type {
   TransactionRequest,
   TransactionResult,
   WriteOptions,
-} from '../../src/client/direct/index.js';
-import { KeyMethods } from '../../src/client/direct/key-methods.js';
+} from '../../src/client/core/index.js';
+import { KeyMethods } from '../../src/client/core/key-methods.js';
 import type { Where } from '../../src/protocol/indexes/index.js';
 import type {
   ClusterMapAnswer,

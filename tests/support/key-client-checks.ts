@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../src/base/index.js';
-import type { BatchOperation, KeyClient, Settled } from '../../src/client/direct/index.js';
+import type { BatchOperation, KeyClient, Settled } from '../../src/client/core/index.js';
 
 export type Check = (client: KeyClient, bucket: string, root: string) => Promise<void>;
 

@@ -4,7 +4,7 @@
  */
 import { lowerBound, pause, type Random, RingraftError, seededRandom } from '../../src/base/index.js';
 import type { ChangePage, Watched, WatchedChange } from '../../src/client/api/index.js';
-import { type ScanItem, type ScanOptions, scanBounds, type WriteOptions } from '../../src/client/direct/index.js';
+import { type ScanItem, type ScanOptions, scanBounds, type WriteOptions } from '../../src/client/core/index.js';
 import type { LockParts } from '../../src/client/locks/index.js';
 import { testSeed } from './seed.js';
 import { VirtualClock } from './virtual-clock.js';

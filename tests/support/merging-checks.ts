@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../src/base/index.js';
-import type { KeyClient, ScanItem } from '../../src/client/direct/index.js';
+import type { KeyClient, ScanItem } from '../../src/client/core/index.js';
 
 export type MergingCheck = (client: KeyClient, root: string) => Promise<void>;
 

@@ -1,5 +1,5 @@
 import { messageOf } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 
 /** The keys of the default bucket that do not hold what was written to them, each with what a reader got instead. */
 export async function missingKeys(

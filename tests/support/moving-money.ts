@@ -3,7 +3,7 @@
  * total.
  */
 import { isRingraftError } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 
 const count = 12;
 export const accounts = Array.from({ length: count }, (_, at) => `account-${at}`);

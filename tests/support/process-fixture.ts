@@ -1,5 +1,5 @@
 /** For tests of a kvd that runs several nodes: keys that must survive, and waiting until each node has replicas. */
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import { until } from './until.js';
 

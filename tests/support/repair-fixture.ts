@@ -1,7 +1,7 @@
 /** For tests that damage a real node: writes that must survive, and waiting until its replicas are rebuilt. */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { NodeStatus, ShardStatus } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from './cluster.js';
 import { until } from './until.js';

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { systemClock, systemRandom } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { Archive } from '../../src/tools/backup/index.js';
 import { openStorage, type Storage, sealKeyIn } from '../../src/tools/backup-targets/index.js';
 import { readyCluster } from './ready-cluster.js';

@@ -1,7 +1,7 @@
 /** The state in which a test may begin, or go on after a restart: nothing in the cluster is about to change by itself. */
 
 import { fetchView } from '../../src/client/admin/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { levelOf } from '../../src/protocol/wire/index.js';
 import { areLeadersBalanced, fetchHealth, reasonNotBack } from '../../src/tools/health/index.js';
 

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../src/base/index.js';
-import type { KeyClient } from '../../src/client/direct/index.js';
+import type { KeyClient } from '../../src/client/core/index.js';
 import type { Check } from './key-client-checks.js';
 
 /** The operation of each version, and its value if it left one. */

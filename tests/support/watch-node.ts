@@ -3,7 +3,7 @@
  */
 import { type Clock, type RingraftError, seededRandom } from '../../src/base/index.js';
 import { Watcher } from '../../src/client/api/index.js';
-import type { GetResult, Key, KeyClient } from '../../src/client/direct/index.js';
+import type { GetResult, Key, KeyClient } from '../../src/client/core/index.js';
 import { Bucket } from '../../src/client/sdk/bucket.js';
 import { type Codec, text } from '../../src/client/sdk/codecs.js';
 import type { BusMessage, BusSubscription } from '../../src/protocol/transport/index.js';

@@ -5,7 +5,7 @@
  */
 import t from '#tap';
 import { isRingraftError } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 

@@ -4,7 +4,7 @@
  */
 import t from '#tap';
 import { connectRequests } from '../../src/client/api/index.js';
-import type { FindOptions, Where } from '../../src/client/direct/index.js';
+import type { FindOptions, Where } from '../../src/client/core/index.js';
 import { json } from '../../src/client/sdk/codecs.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { isRingraftError } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { allLed, TestCluster } from '../support/cluster.js';
 import { missingKeys } from '../support/missing-keys.js';
 import { until } from '../support/until.js';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { headers } from '@nats-io/transport-node';
 import t from '#tap';
 import { systemClock } from '../../src/base/index.js';
-import { orderedCallsOf } from '../../src/client/direct/index.js';
+import { orderedCallsOf } from '../../src/client/routing/index.js';
 import { type JetStreamStream, openJetStreamStream } from '../../src/protocol/transport/index.js';
 import { KeyChange } from '../../src/protocol/wire/index.js';
 import { moveIn as runMoveIn } from '../../src/tools/move-in/index.js';

@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, headers, type MsgHdrs, type NatsConnection } from 'nats';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { libraryOf, runKvctl } from './programs.js';
 import { type Build, importModule } from './releases.js';

@@ -1,5 +1,5 @@
 /** Calls every method of the TypeScript client as programs do, and records its result or error. */
-import type { BatchOperation, RingraftClient, ScanOptions } from '../../src/client/direct/index.js';
+import type { BatchOperation, RingraftClient, ScanOptions } from '../../src/client/core/index.js';
 import { refusalWithoutResend } from '../support/resent-writes.js';
 import { until } from '../support/until.js';
 import { maskKeyAnswer, maskState } from './comparison.js';

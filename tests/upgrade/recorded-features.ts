@@ -1,7 +1,7 @@
 /** Plain requests and kvctl commands that releases after 0.1 added. */
 import type { NatsConnection } from 'nats';
 import { supports } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { headingOf, jsonIn, maskKeyAnswer, maskState } from './comparison.js';
 import { runKvctl } from './programs.js';

@@ -3,7 +3,7 @@
  * directory and configuration, then the next one once `kvctl cluster status` reports a healthy cluster.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { leadingNodeOf, type NodeStatus } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { runKvctl } from './programs.js';

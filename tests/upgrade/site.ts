@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { packageRoot, supports } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import type { LevelView } from '../../src/protocol/wire/index.js';
 import { allLed, TestCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';

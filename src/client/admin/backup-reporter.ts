@@ -7,7 +7,7 @@
  */
 import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
 import { type FinishedBackup, maxBackupLocationLength } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 
 const timeoutMs = 5000;
 /** The minimum interval between two reports of recovery points. */

@@ -3,7 +3,7 @@
  * transferred, and the nodes read no large one. Like every scan, it is not a snapshot.
  */
 import { type Clock, isRingraftError } from '../../base/index.js';
-import { type RingraftClient, type ScanItem, type ScanOptions, timeLeft, withSizes } from '../direct/index.js';
+import { type RingraftClient, type ScanItem, type ScanOptions, timeLeft, withSizes } from '../core/index.js';
 
 export type BucketSize = {
   /** The number of keys that a scan lists. Deleted and expired keys do not count. */

@@ -8,7 +8,7 @@ import {
   type RequestedBucketSettings,
   wholeBucket,
 } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { fetchMap } from './manager-requests.js';
 
 /**

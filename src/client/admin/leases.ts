@@ -1,6 +1,6 @@
 /** Collects the leases of a bucket from the leaders of its shards. */
 import type { ListedLease } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 
 export type BucketLeases = {
   /** Sorted by name. */

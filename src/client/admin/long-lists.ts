@@ -5,7 +5,7 @@
  */
 import { mapKey } from '../../base/index.js';
 import { maxElements, parseSource, uniqueValuesOf } from '../../protocol/indexes/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 
 const counterCount = 2 ** 22;
 /**

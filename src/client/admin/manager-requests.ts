@@ -1,7 +1,7 @@
 /** Queries and admin commands for the allocation manager. */
 import { type ErrorCode, isRingraftError, RingraftError } from '../../base/index.js';
 import type { ClusterMap, ClusterView, ManagerRequest, MapChange, NodeView } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 
 const unexpected = (): RingraftError =>
   new RingraftError('BAD_REQUEST', 'the manager gave an answer of another kind than asked for');

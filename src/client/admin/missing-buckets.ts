@@ -13,7 +13,7 @@ import {
   usesSetting,
   withoutEcho,
 } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { fetchBuckets, runBucketCommand, shownBucket } from './buckets.js';
 
 /** Each further attempt needs another client to create the bucket and remove it again in between. */

@@ -1,7 +1,7 @@
 /** Collects the traffic statistics (hot keys and slow operations) of all nodes. */
 import { isRingraftError } from '../../base/index.js';
 import type { ClusterMap, NodeTraffic } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 
 export type ClusterTraffic = {
   readonly map: ClusterMap;

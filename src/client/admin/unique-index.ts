@@ -2,7 +2,7 @@
 import { afterEffect, isRingraftError, lowest, RingraftError } from '../../base/index.js';
 import { isCompared, keyOfPlace, maxElements } from '../../protocol/indexes/index.js';
 import type { BucketIndex, ClusterMap, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { runBucketCommand } from './buckets.js';
 import { LongLists } from './long-lists.js';
 import { fetchMap } from './manager-requests.js';

@@ -11,8 +11,8 @@
  */
 import { type Clock, isRingraftError, type RingraftError } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
+import { streamIn } from '../../protocol/transport/index.js';
 import { encodePublicRequest, type PublicKeyAnswer, streamedHeader } from '../../protocol/wire/index.js';
-import { streamIn } from '../direct/index.js';
 import type { BatchableCall } from './api-call.js';
 import { batchSubject } from './batch-call.js';
 import { protobufHeaders } from './key-call.js';

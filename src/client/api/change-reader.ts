@@ -7,7 +7,7 @@
  * 2. For each key, no change is returned that is older than one returned before.
  */
 import { mapKey } from '../../base/index.js';
-import type { KeyClient } from '../direct/index.js';
+import type { KeyClient } from '../core/index.js';
 import { NodeChoice } from './node-choice.js';
 import type { RequestForms } from './request-forms.js';
 import { Retry, type RetryParts } from './retry.js';

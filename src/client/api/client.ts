@@ -45,7 +45,7 @@ import {
   type WriteOptions,
   writeOperation,
   wrongBatchOperation,
-} from '../direct/index.js';
+} from '../core/index.js';
 import { checkBucketName } from './bucket-name.js';
 import type { Exchange } from './exchange.js';
 import { type FindingParts, findNumber, findPages } from './finding.js';

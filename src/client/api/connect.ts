@@ -9,7 +9,7 @@ import {
   wrongOption,
 } from '../../base/index.js';
 import { type Bus, natsOptionNames } from '../../protocol/transport/index.js';
-import { connectKinds, defaultTimeoutMs, type KeyClient } from '../direct/index.js';
+import { connectKinds, defaultTimeoutMs, type KeyClient } from '../core/index.js';
 import { RequestsClient } from './client.js';
 import { Exchange } from './exchange.js';
 import { RequestForms } from './request-forms.js';

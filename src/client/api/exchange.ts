@@ -10,7 +10,14 @@
  * 3. There is no timer per request. One sweep runs while there are any requests.
  */
 import { assert, type Clock, isRingraftError, QueueDelay, type Random, RingraftError } from '../../base/index.js';
-import { type Bus, type BusMessage, type BusSubscription, maxHeaderBytes } from '../../protocol/transport/index.js';
+import {
+  type Bus,
+  type BusMessage,
+  type BusSubscription,
+  maxHeaderBytes,
+  streamIn,
+  streamWords,
+} from '../../protocol/transport/index.js';
 import { onceHeader, type PublicKeyAnswer } from '../../protocol/wire/index.js';
 import {
   attemptTimeout,
@@ -18,11 +25,9 @@ import {
   nodesPerBackoffStep,
   RequestQueue,
   refusalBackoff,
-  streamIn,
-  streamWords,
   type TraceSource,
   waitingSweepIntervalMs,
-} from '../direct/index.js';
+} from '../core/index.js';
 import type { ApiCall } from './api-call.js';
 import { AutoBatcher } from './auto-batcher.js';
 import { type NamedAttempt, PendingAnswer, type PendingRequest, RequestState } from './pending-request.js';

@@ -9,7 +9,7 @@ import {
   requestHeaders,
   scanWeight,
 } from '../../protocol/wire/index.js';
-import { type FindOptions, type FoundItem, findOptions, type Key, scanLimit, toScanItem } from '../direct/index.js';
+import { type FindOptions, type FoundItem, findOptions, type Key, scanLimit, toScanItem } from '../core/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
 import type { Exchange } from './exchange.js';
 import { isProtobuf, type Place, protobufHeaders } from './key-call.js';

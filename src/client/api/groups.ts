@@ -10,7 +10,7 @@
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import { isReadKind, maxPublicBatch, type OperationResult, type PublicError } from '../../protocol/wire/index.js';
-import { isGone, type Settled } from '../direct/index.js';
+import { isGone, type Settled } from '../core/index.js';
 import { BatchCall } from './batch-call.js';
 import type { Exchange } from './exchange.js';
 import { KeyCall, type Place } from './key-call.js';

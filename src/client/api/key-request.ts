@@ -14,7 +14,7 @@ import {
   requestHeaders,
   unfitForSubject,
 } from '../../protocol/wire/index.js';
-import type { Key, ReadOptions, WriteOptions } from '../direct/index.js';
+import type { Key, ReadOptions, WriteOptions } from '../core/index.js';
 import { changesBody, publicChanges } from './changes.js';
 
 export type KeyRequest = {

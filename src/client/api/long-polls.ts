@@ -11,7 +11,7 @@
  */
 import { append, type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
-import { streamIn } from '../direct/index.js';
+import { streamIn } from '../../protocol/transport/index.js';
 import type { Outgoing } from './api-call.js';
 import { Cohort } from './cohort.js';
 import { LiveNodes, type LiveNodesParts } from './live-nodes.js';

@@ -18,7 +18,7 @@ import {
   timeLeft,
   toScanItem,
   withLifetimes,
-} from '../direct/index.js';
+} from '../core/index.js';
 import type { Exchange } from './exchange.js';
 import type { Place } from './key-call.js';
 import { besideOf, type Page, type PageRequest, ScanCall, SnapshotNoticeCall, withPrefixAdvice } from './scan-call.js';

@@ -11,7 +11,7 @@
 import { type Clock, isRingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import { type PassOffer, passRequest } from '../../protocol/wire/index.js';
-import { provenMs } from '../direct/index.js';
+import { provenMs } from '../core/index.js';
 import type { PendingRequest } from './pending-request.js';
 
 const subject = '$SRV.PING.ringraft';

@@ -32,7 +32,7 @@ import {
   type PublicError,
   type PublicKeyAnswer,
 } from '../../protocol/wire/index.js';
-import { consistencies, levelOf, optionRefusedIn } from '../direct/index.js';
+import { consistencies, levelOf, optionRefusedIn } from '../core/index.js';
 
 /** The error for a malformed response, which leaves the outcome of a write unknown. */
 export const senseless = (subject: string, why: string, isWrite: boolean): RingraftError =>

@@ -10,7 +10,7 @@ import {
   scanWeight,
   unfitForSubject,
 } from '../../protocol/wire/index.js';
-import type { ScanBounds } from '../direct/index.js';
+import type { ScanBounds } from '../core/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
 import { isProtobuf, type Place, protobufHeaders } from './key-call.js';
 import { FormChoice } from './request-forms.js';

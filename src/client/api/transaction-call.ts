@@ -25,7 +25,7 @@ import {
   toBytes,
   transactionWords,
   ttlMsIn,
-} from '../direct/index.js';
+} from '../core/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
 import { checkBucketName } from './bucket-name.js';
 import { type Place, protobufHeaders } from './key-call.js';

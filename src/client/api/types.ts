@@ -1,6 +1,6 @@
 /** The options of the NATS API client. */
 import type { Clock, Random } from '../../base/index.js';
-import type { TraceSource } from '../direct/index.js';
+import type { TraceSource } from '../core/index.js';
 
 export type RequestsOptions = {
   /** The first token or tokens of the public subjects: the cluster's `subjectPrefix`. */

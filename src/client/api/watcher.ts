@@ -2,7 +2,7 @@
 import { type Clock, emptyBytes, type Random, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import type { SourceDescription } from '../../protocol/wire/index.js';
-import type { KeyClient } from '../direct/index.js';
+import type { KeyClient } from '../core/index.js';
 import { checkBucketName } from './bucket-name.js';
 import { ChangeReader } from './change-reader.js';
 import { DescribeCall } from './describe-call.js';

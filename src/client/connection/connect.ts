@@ -22,7 +22,8 @@ import {
   type Watched,
   Watcher,
 } from '../api/index.js';
-import { connectClient, type KeyClient, type RingraftClient } from '../direct/index.js';
+import { type KeyClient, type RingraftClient } from '../core/index.js';
+import { connectClient } from '../direct/index.js';
 import { askManagers } from './serving-clusters.js';
 
 export type ConnectRequest = {

@@ -1,6 +1,6 @@
 /** Distributed locks, semaphores and leader elections. Each is held through a lease and a place in a queue (`Line`). */
 import { checkArgument, isRingraftError, optionKind, RingraftError, refuseOptions } from '../../base/index.js';
-import type { Key } from '../direct/index.js';
+import type { Key } from '../core/index.js';
 import { KeptLease } from './kept-lease.js';
 import { type Line, type LineKind, lineOf, newPlaceId, Place } from './line.js';
 import type { LockParts } from './parts.js';

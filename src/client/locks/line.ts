@@ -17,7 +17,7 @@
  * 4. A waiter watches its predecessor only. The first waiter of a semaphore watches the holders.
  */
 import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
-import type { Key, ScanItem, ScanOptions } from '../direct/index.js';
+import type { Key, ScanItem, ScanOptions } from '../core/index.js';
 import { checkKeys, type KeptLease, type RequiredKey } from './kept-lease.js';
 import { type KnownKeys, oneKey, untilChanged } from './key-changes.js';
 import { type LockParts, linearizable } from './parts.js';

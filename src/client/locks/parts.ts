@@ -1,7 +1,7 @@
 /** What leases, locks, elections and semaphores need from a client. */
 import type { Clock, Random } from '../../base/index.js';
 import type { ChangePage, Watched } from '../api/index.js';
-import type { KeyClient } from '../direct/index.js';
+import type { KeyClient } from '../core/index.js';
 
 export type LockParts = {
   readonly clock: Clock;

@@ -24,7 +24,7 @@ import {
   type SourceDescription,
 } from '../../protocol/wire/index.js';
 import { fetchBuckets, fetchMap, runBucketCommand, type Waiter, waitUntil } from '../admin/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { checkJoin, noteJoined } from './joined-before.js';
 import { confirmEveryMs } from './remote-bucket.js';
 import { cycleOf, isLeaderlessSource, linkTo, otherKindWords, thirdSiteOf } from './topology.js';

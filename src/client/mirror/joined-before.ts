@@ -8,7 +8,7 @@
  */
 import { RingraftError } from '../../base/index.js';
 import { type MapBucket, type Mirroring, mirrorsBucket } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 
 const prefixOf = ({ bucket }: Mirroring): string => `joined/${bucket}/`;
 

@@ -28,7 +28,7 @@ import {
   type VersionPage,
 } from '../../protocol/wire/index.js';
 import type { Watched } from '../api/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { ClusterTarget } from './cluster-target.js';
 import { Diverged, Ended, Follower, type FollowerParts, hasDiverged, Superseded } from './follower.js';
 import {

@@ -1,7 +1,7 @@
 /** The keys in `mirrorsBucket` that hold each mirror's metadata, apart from its progress. */
 
 import { type MapBucket, type Mirroring, mirrorsBucket, notesPrefixOf } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { decodeStatus, type MirrorStatus } from './status.js';
 
 export type MirroredBucket = MapBucket & { readonly mirror: Mirroring };

@@ -19,7 +19,7 @@ import {
   type WatchedSequence,
 } from '../../protocol/wire/index.js';
 import type { ChangePage, WatchedChange } from '../api/index.js';
-import type { CopyStep, ReplayedVersion } from '../direct/index.js';
+import type { CopyStep, ReplayedVersion } from '../routing/index.js';
 import type { ClusterTarget } from './cluster-target.js';
 import {
   Diverged,

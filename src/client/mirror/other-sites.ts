@@ -5,7 +5,7 @@
  */
 import type { Clock } from '../../base/index.js';
 import { isObject, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { otherKeyOf } from './metadata-keys.js';
 
 export type OtherSite = {

@@ -1,7 +1,7 @@
 /** Fetches the state and the replication lag of all mirrors, for kvctl and the console. */
 import { type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import { fetchBuckets } from '../admin/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { fetchMirrorStatus, isMirror, type MirroredBucket, otherKeyOf } from './metadata-keys.js';
 import { decodeOtherSite, type OtherSite } from './other-sites.js';
 import type { MirrorStatus } from './status.js';

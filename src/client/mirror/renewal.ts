@@ -15,7 +15,7 @@ import {
   rulesKeyOf,
 } from '../../protocol/wire/index.js';
 import { fetchBuckets, runBucketCommand } from '../admin/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { askRules, commandTimeoutMs } from './rules.js';
 
 /** The note has the settings that came from the former source, and the indexes that did not. */

@@ -19,7 +19,7 @@ import {
   rulesKeyOf,
 } from '../../protocol/wire/index.js';
 import { fetchBuckets, isPassing, runBucketCommand } from '../admin/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 
 export const commandTimeoutMs = 10_000;
 const unset = { history: 1, ttlMs: 0, markerTtlMs: 0 } as const;

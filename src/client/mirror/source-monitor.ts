@@ -7,7 +7,7 @@
 import { type Clock, isRingraftError, pauseUnlessAborted, RingraftError } from '../../base/index.js';
 import { linkKeyOf, mirrorsBucket, type SourceDescription } from '../../protocol/wire/index.js';
 import { isPassing } from '../admin/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import type { MirroredBucket } from './metadata-keys.js';
 import { confirmEveryMs, type Remote } from './remote-bucket.js';
 import { cycleOf, linkTo, otherKindWords, thirdSiteOf } from './topology.js';

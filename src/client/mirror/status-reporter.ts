@@ -1,7 +1,7 @@
 /** Writes the status of a mirror: at most once a second, and at once when there is a problem. */
 import type { Clock } from '../../base/index.js';
 import { type FollowedMirror, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { statusKeyOf } from './metadata-keys.js';
 import { encodeStatus } from './status.js';
 

@@ -16,8 +16,8 @@ import type {
   ReadOptions,
   TouchResult,
   WriteOptions,
-} from '../direct/index.js';
-import { checkedPair, checkList, toBytes } from '../direct/index.js';
+} from '../core/index.js';
+import { checkedPair, checkList, toBytes } from '../core/index.js';
 import { type Elected, elect, type Held, KeptLease, leaderKey, lock, semaphore } from '../locks/index.js';
 import { listUnlessAborted, unlessAborted } from './aborting.js';
 import { encodedChanges } from './changes.js';

@@ -1,5 +1,5 @@
 /** Encodes the members and values in the changes of an `edit` with the bucket's codec. */
-import { type Change, checkList, type Key } from '../direct/index.js';
+import { type Change, checkList, type Key } from '../core/index.js';
 
 /** Malformed changes pass through unchanged, and the client refuses them later. */
 export function encodedChanges<Value>(changes: readonly Change<Value>[], encode: (value: Value) => Key): Change[] {

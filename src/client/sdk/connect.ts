@@ -18,7 +18,8 @@ import {
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import { type Bus, connectNats, type NatsOptions, natsLogin } from '../../protocol/transport/index.js';
 import { connectRequests, findCluster, type RequestsOptions, Watcher } from '../api/index.js';
-import { connectClient, defaultTimeoutMs, type KeyClient, type RingraftClient } from '../direct/index.js';
+import { defaultTimeoutMs, type KeyClient, type RingraftClient } from '../core/index.js';
+import { connectClient } from '../direct/index.js';
 import { duration, millisecondsOf } from './options.js';
 import { Store } from './store.js';
 import { serversOfUrls, splitUrls } from './urls.js';

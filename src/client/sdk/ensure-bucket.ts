@@ -19,7 +19,7 @@ import {
 } from '../../base/index.js';
 import { checkSameSettings, createBucketIfMissing, type RequestedBucketSettings, shownBucket } from '../admin/index.js';
 import type { Watcher } from '../api/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import type { RingraftClient } from '../core/index.js';
 import {
   acceptedSettings,
   type BucketInfo,

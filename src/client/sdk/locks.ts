@@ -1,7 +1,7 @@
 /** Adapts the SDK's options and clients to the leases, locks, elections and semaphores of src/client/locks. */
 import { checkedOptions, systemClock, systemRandom } from '../../base/index.js';
 import type { ChangePage, Watched, Watcher } from '../api/index.js';
-import type { KeyClient } from '../direct/index.js';
+import type { KeyClient } from '../core/index.js';
 import type { HoldOptions, LockParts } from '../locks/index.js';
 import { known, type LeaseOptions, type LockOptions, millisecondsOf } from './options.js';
 

@@ -1,6 +1,6 @@
 /** Multi-key writes, of which some may fail. */
 import { described, markIdempotent, RingraftError, underRequestId } from '../../base/index.js';
-import type { Settled } from '../direct/index.js';
+import type { Settled } from '../core/index.js';
 
 /**
  * Some writes of a call failed. `outcomes` has one entry per key, in request order. `code` is that of the first

@@ -27,7 +27,7 @@ import {
   timeLeft,
   toBytes,
   type WriteOptions,
-} from '../direct/index.js';
+} from '../core/index.js';
 
 /** A number of milliseconds, or text such as `'90s'`, `'1h30m'` or `'2 days'`. */
 export type Duration = number | string;

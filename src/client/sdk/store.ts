@@ -10,7 +10,7 @@ import {
   systemRandom,
 } from '../../base/index.js';
 import type { Watcher } from '../api/index.js';
-import type { KeyClient, RingraftClient } from '../direct/index.js';
+import type { KeyClient, RingraftClient } from '../core/index.js';
 import { type BucketInfo, noAdministrator, StoreAdministration } from './administration.js';
 import { Bucket } from './bucket.js';
 import { bytes, type Codec, text } from './codecs.js';

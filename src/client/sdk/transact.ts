@@ -27,7 +27,7 @@ import {
   receiptProbe,
   type TransactionRequest,
   type TransactionResult,
-} from '../direct/index.js';
+} from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import { millisecondsOf } from './options.js';
 import { type BucketAndKey, Footprint, Transacting } from './transacting.js';

@@ -9,7 +9,7 @@ import type {
   TransactionComparison,
   TransactionRequest,
   TransactionWork,
-} from '../direct/index.js';
+} from '../core/index.js';
 import type { Coding } from './transaction.js';
 import {
   ignoredByGet,

@@ -15,7 +15,7 @@ import {
   readLevelOptions,
   singleKeyOptions,
   unusedInComparisons,
-} from '../direct/index.js';
+} from '../core/index.js';
 import { calling, conditions, expiring, keeping, millisecondsOf } from './options.js';
 
 const { number, text, bucketValue, unused } = optionKinds;

@@ -1,6 +1,6 @@
 /** A builder for transactions on one bucket. */
 import { afterEffect, checkedOptions, RingraftError, refuseOptions, underRequestId } from '../../base/index.js';
-import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionWork } from '../direct/index.js';
+import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionWork } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import { type Duration, millisecondsOf, timeoutOf } from './options.js';
 import {

@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { afterEffect, ConflictError, RingraftError } from '../../base/index.js';
-import { type KeyClient, receiptProbe, type TransactionRequest, type TransactionResult } from '../direct/index.js';
+import { type KeyClient, receiptProbe, type TransactionRequest, type TransactionResult } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import type { Changed } from './entries.js';
 import { type CallOptions, millisecondsOf, type PutOptions, timeoutOf } from './options.js';

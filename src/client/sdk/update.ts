@@ -11,7 +11,7 @@ import {
   systemRandom,
   underRequestId,
 } from '../../base/index.js';
-import { CallDeadline, type GetResult, type LookUpResult, type PutResult } from '../direct/index.js';
+import { CallDeadline, type GetResult, type LookUpResult, type PutResult } from '../core/index.js';
 import type { Changed, Entry } from './entries.js';
 import { type GetOptions, known, millisecondsOf, type PutOptions, type UpdateOptions } from './options.js';
 import { isRefusedEarly } from './transact.js';

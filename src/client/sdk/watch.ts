@@ -1,7 +1,7 @@
 /** The SDK's watch: a bucket's changes as events, with keys and values in the program's own types. */
 import { RingraftError } from '../../base/index.js';
 import type { ChangePage, ChangeReader, ResetReason, Watched, WatchedChange } from '../api/index.js';
-import { scanFilter } from '../direct/index.js';
+import { scanFilter } from '../core/index.js';
 import type { Codecs } from './codecs.js';
 import type { WatchOptions } from './options.js';
 import { WatchPosition } from './watch-position.js';

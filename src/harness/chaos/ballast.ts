@@ -1,6 +1,6 @@
 /** Large writes that run alongside the workloads, to fill the buffers of a slow consumer. */
 import { type Clock, isRingraftError, pause } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 
 const valueBytes = 128 * 1024;
 const pauseMs = 10;

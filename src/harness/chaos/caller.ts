@@ -1,6 +1,6 @@
 /** A named client of the cluster. Its calls never throw: each one is recorded as an operation with an outcome. */
 import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
-import type { LookUpResult, RingraftClient, WriteOptions } from '../../client/direct/index.js';
+import type { LookUpResult, RingraftClient, WriteOptions } from '../../client/core/index.js';
 import { judgeAnswer } from './judges/index.js';
 import type { Answer, Call, Joint, Operation, Outcome, Violation, WorkloadName } from './operation.js';
 import { callInWords, keyName } from './operation-text.js';

@@ -9,7 +9,7 @@ import {
   connect,
   connectForChanges,
 } from '../../client/connection/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { LeadersSetting } from '../../protocol/wire/index.js';
 import { brokerOf, type FaultTarget, SmallDisk } from '../../tools/faults/index.js';
 import {

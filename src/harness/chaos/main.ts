@@ -17,7 +17,7 @@ import {
   systemClock,
   systemRandom,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { type FaultKind, type FaultSpec, healAll, type Injection } from '../../tools/faults/index.js';
 import { colorsFor, exitCodes } from '../../tools/terminal/index.js';
 import { writeBallast } from './ballast.js';

@@ -9,7 +9,7 @@
  * 3. Several calls with the same request id are one write. `merged` combines them.
  */
 import { highest, lowest } from '../../base/index.js';
-import type { Consistency } from '../../client/direct/index.js';
+import type { Consistency } from '../../client/core/index.js';
 
 export const workloadNames = [
   'register',

@@ -8,7 +8,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { assert, type Clock, pause, type Random, seededRandom } from '../../base/index.js';
 import type { ChangesConnection } from '../../client/connection/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { initHash } from '../../protocol/ring/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { Availability, type FaultFacts } from './availability.js';

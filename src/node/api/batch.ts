@@ -10,7 +10,7 @@
  *    at the start, and one whose value exceeds its share does nothing.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import type { BatchOperation, BatchResult, Settled } from '../../client/direct/index.js';
+import type { BatchOperation, BatchResult, Settled } from '../../client/core/index.js';
 import { type OperationName, operationNames } from '../../protocol/operations/index.js';
 import { encodePublicAnswer, maxPublicBatch } from '../../protocol/wire/index.js';
 import type { Serving, Work } from './endpoint.js';

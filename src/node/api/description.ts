@@ -2,7 +2,7 @@
  * The `describe` option of a watch: returns the settings of a bucket and the source that it mirrors, if any. Mirrors
  * and `store.ensureBucket` need these, and have only the permissions of a watcher.
  */
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import {
   areLocksHeld,
   type BucketRules,

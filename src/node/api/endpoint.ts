@@ -1,6 +1,6 @@
 /** The definition of an API endpoint: the shape of its requests in each form, and how one is executed. */
 import type { Clock, RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { PublicRequestName } from '../../protocol/wire/index.js';
 import type { ResponseSink, Watches } from '../watch/index.js';

@@ -1,5 +1,5 @@
 /** The fields that `lifetimes` adds to the items of a scan: what ends a key, which an export must know. */
-import type { ScanItem } from '../../client/direct/index.js';
+import type { ScanItem } from '../../client/core/index.js';
 import { bytesField, type Form } from './response.js';
 
 export function lifetimeFields({ expiresAtMs, lease, memberExpiries }: ScanItem, form: Form): object {

@@ -3,7 +3,8 @@
  * key, as JetStream does.
  */
 import { emptyBytes, RingraftError } from '../../base/index.js';
-import { onBucket, orderedCallsOf, type ReadOptions, type WriteOptions } from '../../client/direct/index.js';
+import { onBucket, type ReadOptions, type WriteOptions } from '../../client/core/index.js';
+import { orderedCallsOf } from '../../client/routing/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   answerHeaders,

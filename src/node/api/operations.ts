@@ -11,7 +11,7 @@ import type {
   Results,
   Served,
   WriteOptions,
-} from '../../client/direct/index.js';
+} from '../../client/core/index.js';
 import {
   type OperationDescription,
   type OperationName,

@@ -1,5 +1,5 @@
 /** Parses the options of reads and writes from a request in any form. */
-import { type Consistency, consistencies, type ReadOptions, type WriteOptions } from '../../client/direct/index.js';
+import { type Consistency, consistencies, type ReadOptions, type WriteOptions } from '../../client/core/index.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 
 /**

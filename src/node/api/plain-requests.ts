@@ -6,7 +6,7 @@
  * path before any work is done, and any unusual outcome is rendered by the general path's code.
  */
 import { type Clock, emptyBytes, RingraftError } from '../../base/index.js';
-import type { BatchResult, DeleteResult, LookUpResult, PutResult, RingraftClient } from '../../client/direct/index.js';
+import type { BatchResult, DeleteResult, LookUpResult, PutResult, RingraftClient } from '../../client/core/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 import { answerHeaders, missingKeyMessage, unfitForSubject } from '../../protocol/wire/index.js';
 import type { Ticket } from './admission.js';

@@ -1,5 +1,5 @@
 /** Size budgets for responses, each of which must fit into one NATS message. */
-import type { BatchOperation } from '../../client/direct/index.js';
+import type { BatchOperation } from '../../client/core/index.js';
 import type { Form } from './response.js';
 
 /** The space reserved for the headers, and for the body's fields around a list of items. */

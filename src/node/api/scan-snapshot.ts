@@ -2,13 +2,8 @@
  * The snapshot of an API scan or count. The node that serves a request keeps nothing: the snapshot's id names the nodes
  * that have it, so the next request may reach any node.
  */
-import {
-  checkSnapshotLevel,
-  ignoreFailure,
-  inSnapshot,
-  type ScanOptions,
-  snapshotsOf,
-} from '../../client/direct/index.js';
+import { checkSnapshotLevel, ignoreFailure, inSnapshot, type ScanOptions } from '../../client/core/index.js';
+import { snapshotsOf } from '../../client/routing/index.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields } from './fields.js';
 import type { RangeTurn } from './range-reads.js';

@@ -1,6 +1,6 @@
 /** The `scan` and `count` endpoints. A scan returns one page per request. */
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import { onPassed, resumedAfter, type ScanItem, type ScanOptions, timeLeft } from '../../client/direct/index.js';
+import { onPassed, resumedAfter, type ScanItem, type ScanOptions, timeLeft } from '../../client/core/index.js';
 import { encodePublicAnswer, fitsHeader } from '../../protocol/wire/index.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';

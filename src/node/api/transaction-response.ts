@@ -6,7 +6,7 @@
  * values.
  */
 import { RingraftError } from '../../base/index.js';
-import type { TransactionOutcome, TransactionRequest, TransactionResult } from '../../client/direct/index.js';
+import type { TransactionOutcome, TransactionRequest, TransactionResult } from '../../client/core/index.js';
 import { encodePublicAnswer } from '../../protocol/wire/index.js';
 import { defined } from './options.js';
 import { type Answer, type AnswerFields, type Form, headerBytes, headersOf, jsonFields } from './response.js';

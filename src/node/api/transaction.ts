@@ -12,7 +12,7 @@ import {
   type TransactionRequest,
   type TransactionWork,
   transactionWords,
-} from '../../client/direct/index.js';
+} from '../../client/core/index.js';
 import {
   checkScopeSize,
   parseScope,

@@ -2,7 +2,7 @@
  * Fits the versions of a value into a response: keeps as many of the newest as fit, and sets `more` if some are
  * dropped.
  */
-import type { KeptVersion } from '../../client/direct/index.js';
+import type { KeptVersion } from '../../client/core/index.js';
 import { type AnswerFields, type Form, shownVersion } from './response.js';
 
 /** The protobuf size of a version apart from its value. */

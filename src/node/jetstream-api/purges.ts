@@ -5,7 +5,7 @@
  * written during a purge keeps its new value.
  */
 import { afterEffect, highest, mapKey, RingraftError } from '../../base/index.js';
-import { orderedCallsOf, placedTrimOperation, type Trim } from '../../client/direct/index.js';
+import { orderedCallsOf, placedTrimOperation, type Trim } from '../../client/routing/index.js';
 import {
   echoedIn,
   filterOfAll,

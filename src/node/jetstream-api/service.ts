@@ -12,7 +12,7 @@
  *    `$JS.API.>` and `$KV.>` under one prefix sends each write to both.
  */
 import { isRingraftError, type Logger, type RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { flowControlRoot, flowControlVerb, jetStreamRoot } from '../../protocol/config/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { queueGroup } from '../../protocol/wire/index.js';

@@ -1,6 +1,6 @@
 /** Presents buckets to JetStream clients as streams whose subjects are the keys. */
 
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { OrderedReads } from '../watch/index.js';
 import { type Refusal, unserved } from './errors.js';
@@ -54,4 +54,4 @@ export type StreamParts = {
   readonly managesBuckets: boolean;
 };
 
-export { onBucket } from '../../client/direct/index.js';
+export { onBucket } from '../../client/core/index.js';

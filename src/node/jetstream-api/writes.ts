@@ -3,14 +3,8 @@
  */
 
 import { afterEffect, emptyBytes, messageTtlOf } from '../../base/index.js';
-import {
-  orderedCallsOf,
-  orderedWriteOperation,
-  type Submit,
-  stampedCallsOf,
-  type WriteOptions,
-  writeOperation,
-} from '../../client/direct/index.js';
+import { type WriteOptions, writeOperation } from '../../client/core/index.js';
+import { orderedCallsOf, orderedWriteOperation, type Submit, stampedCallsOf } from '../../client/routing/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 import {
   filterOfAll,

@@ -8,7 +8,7 @@
  *    an event.
  */
 import { isRingraftError, keyAfter, RingraftError } from '../../base/index.js';
-import { onPassed, type ScanItem } from '../../client/direct/index.js';
+import { onPassed, type ScanItem } from '../../client/core/index.js';
 import { placementBytes, ringHash } from '../../protocol/ring/index.js';
 import { KeyChange, type ShardChange } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';

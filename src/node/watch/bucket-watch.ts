@@ -2,7 +2,7 @@
  * The state that all watchers of one bucket share on this node: the change feed, and the groups of waiting requests.
  */
 import { isRingraftError, type RingraftError, type ShardId } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import { BucketFeed, type BucketFeedParts } from './bucket-feed.js';
 import type { Identity } from './resume-token.js';

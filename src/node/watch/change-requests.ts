@@ -1,7 +1,7 @@
 /** Sends requests for changes to shard leaders: as a direct call on this node, and over NATS to other nodes. */
 import { type Clock, isRingraftError, type NodeId } from '../../base/index.js';
-import { Inbox } from '../../client/direct/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
+import { Inbox } from '../../protocol/transport/index.js';
 import {
   type ChangesAnswer,
   type ChangesRequest,

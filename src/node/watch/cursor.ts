@@ -3,7 +3,7 @@
  * by live changes (`watch-request.ts`) or by a backfill (`backfill.ts`), and encoded as the next token.
  */
 import { type Clock, type NodeId, RingraftError, type ShardId } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import {
   changeWords,

@@ -12,7 +12,7 @@ import {
   supports,
   type Timer,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { type ClusterMap, leaderlessShards, type MapBucket, type ResetReason } from '../../protocol/wire/index.js';
 import { isLeaderless, type LeaderlessBucket, type WatchedReplicas } from '../leaderless/index.js';
 import { BucketWatch, isPassing, type ShardAt } from './bucket-watch.js';

@@ -1,6 +1,7 @@
 export * from './bus.js';
 export { CredentialCheck, tlsServersOf } from './credential-check.js';
 export { CredentialWatch } from './credential-watch.js';
+export { Inbox, isNoResponders, missingPartsWords, streamIn, streamWords } from './inbox.js';
 export { type JetStreamEntry, readJetStreamBucket } from './jetstream-bucket.js';
 export {
   type JetStreamInfo,

@@ -1,5 +1,5 @@
 /** Copies the contents of a backup from the shards' checkpoints into its files. */
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { DecidedAttempt } from '../../protocol/wire/index.js';
 import { type ClusterIdentity, checkSameCluster, identityOf } from './cluster-identity.js';
 import { Copying, type CopyingParts, linesOf, streamOf } from './copying.js';

@@ -4,7 +4,7 @@
  */
 import { gunzipSync } from 'node:zlib';
 import { type Clock, highest, isRingraftError, pause, RingraftError, type TokenBucket } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { CheckpointPart, CheckpointPieceHead, DecidedAttempt } from '../../protocol/wire/index.js';
 import type { Storage } from '../backup-targets/index.js';
 import type { ShardCheckpoint } from './cut.js';

@@ -10,7 +10,7 @@
  * 4. The manifest is written only if every file of the backup and of its bases exists with the right size.
  */
 import { isRingraftError, pause, RingraftError, TokenBucket } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { Catalog } from './catalog.js';
 import { chooseBase, noBase } from './choose-base.js';
 import { isAnotherCluster } from './cluster-identity.js';

@@ -22,7 +22,7 @@ import {
   randomId,
   supports,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import {
   type BackupAnswer,
   type BackupRequest,

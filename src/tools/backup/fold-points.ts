@@ -5,7 +5,7 @@
  * Invariant: restoring the folded backup gives the same keys as restoring its last point. It has the latest line of
  * each key, and `gone` lists the other keys that any of the points names.
  */
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { MemoryStorage } from '../backup-targets/index.js';
 import type { Chain } from './chain.js';
 import { copyLeaderless } from './contents.js';

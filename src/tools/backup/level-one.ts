@@ -8,7 +8,7 @@
  */
 import { RingraftError } from '../../base/index.js';
 import { type ShownBucket, shownBucket } from '../../client/admin/index.js';
-import type { ScanItem } from '../../client/direct/index.js';
+import type { ScanItem } from '../../client/core/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { Catalog, isUnderAnotherKey } from './catalog.js';
 import { checkSameCluster, identityOf } from './cluster-identity.js';

@@ -4,7 +4,7 @@
  */
 import { highest } from '../../base/index.js';
 import { fetchMap, type ShownBucket, shownBucket } from '../../client/admin/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { type ClusterMap, generationOf, wholeBucket } from '../../protocol/wire/index.js';
 import { anotherClusterReason, checkSameCluster, identityOf, isAnotherCluster } from './cluster-identity.js';
 import { type Cut, type CutParts, takeCut } from './cut.js';

@@ -11,7 +11,7 @@
  */
 import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../../base/index.js';
 import { createUniqueIndex, fetchBuckets, runBucketCommand, type ShownBucket } from '../../client/admin/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import {
   checkNewBucketName,
   liveBucket,

@@ -1,6 +1,6 @@
 /** Restores keys as ordinary writes: they get new revisions, and watchers of the bucket see them. */
 import { afterEffect, type Clock, RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { MergeKind } from '../../protocol/wire/index.js';
 import { expiriesIn, type ImportedRecord, mergedKinds, storeRecords } from '../import-export/index.js';
 import { keyIn, type Line, leaseIn, valueIn } from './records.js';

@@ -6,7 +6,8 @@
  * cluster, so every later write gets a greater revision.
  */
 import { type Clock, isRingraftError, RingraftError, supports } from '../../base/index.js';
-import { orderedCallsOf, type RingraftClient, type Settled } from '../../client/direct/index.js';
+import { type RingraftClient, type Settled } from '../../client/core/index.js';
+import { orderedCallsOf } from '../../client/routing/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { levelOf, type MapBucket, type RestoredKey, type Version } from '../../protocol/wire/index.js';
 import type { Chain } from './chain.js';

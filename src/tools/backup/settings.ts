@@ -1,7 +1,7 @@
 /** Saves the cluster settings in a backup, and restores them. */
 import { supports } from '../../base/index.js';
 import { fetchMap, order } from '../../client/admin/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { type ClusterSettings, levelOf } from '../../protocol/wire/index.js';
 
 const managerMs = 10_000;

@@ -4,7 +4,7 @@
  */
 import { type Clock, messageOf, pauseUnlessAborted } from '../../base/index.js';
 import { fetchMapHistory, viewIfManaged } from '../../client/admin/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
 import { survey } from '../health/index.js';
 import { clusterNews } from './cluster-summary.js';

@@ -4,7 +4,7 @@
  */
 import { assertNever, keyAfter, RingraftError } from '../../base/index.js';
 import { parseDuration } from '../../base/text/index.js';
-import type { RingraftClient, WriteOptions } from '../../client/direct/index.js';
+import type { RingraftClient, WriteOptions } from '../../client/core/index.js';
 import { checkTyped, wrongField } from './fields.js';
 import { keyOf } from './keys.js';
 import type { AdminCommands } from './messages/requests.js';

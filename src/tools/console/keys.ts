@@ -1,7 +1,7 @@
 /** The console's read requests: a page of keys, one value, its versions, and a value as a download. */
 import type { ServerResponse } from 'node:http';
 import { keyAfter, RingraftError } from '../../base/index.js';
-import type { GetResult } from '../../client/direct/index.js';
+import type { GetResult } from '../../client/core/index.js';
 import { sendJson } from './bodies.js';
 import type { KeyPage, KeyRow, KeyValue, KeyVersion } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';

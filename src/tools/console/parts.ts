@@ -1,7 +1,7 @@
 /** The dependencies of the console server. */
 import type { Clock } from '../../base/index.js';
 import type { ChangePage, Watched } from '../../client/connection/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { BackupFinding, ClusterFinding, NodeFinding } from '../health/index.js';
 
 /** Formats a health finding as a message. */

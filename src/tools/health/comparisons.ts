@@ -1,6 +1,6 @@
 /** Collects the results of replica comparisons (consistency checks) from the nodes that ran them. */
 import { highest, isRingraftError, type NodeId, type ShardId } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import {
   type ClusterMap,
   leaderlessShards,

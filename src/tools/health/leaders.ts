@@ -1,6 +1,6 @@
 /** Finds the leaders of all shards. A single node knows only the leaders of the shards that it has a replica of. */
 import { isRingraftError, type NodeId } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMapAnswer } from '../../protocol/wire/index.js';
 
 /** Returns the cluster map and its leaders. If the first response lacks some leaders, every node is queried. */

@@ -1,7 +1,7 @@
 /** Queries the status of every node directly and in parallel. */
 
 import { type Clock, isRingraftError, type NodeId, pause } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import {
   ClusterHealth,
   type NodeState,

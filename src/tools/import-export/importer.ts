@@ -9,13 +9,8 @@
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
  */
 import { isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../../base/index.js';
-import {
-  type BatchOperation,
-  type KeyClient,
-  pagedWritesOf,
-  type Settled,
-  type WriteOptions,
-} from '../../client/direct/index.js';
+import { type BatchOperation, type KeyClient, type Settled, type WriteOptions } from '../../client/core/index.js';
+import { pagedWritesOf } from '../../client/routing/index.js';
 import { sourceOf } from './export-text.js';
 import { noMemberExpiries } from './member-expiries.js';
 import { type MergedKind, MergedStoring } from './merged-values.js';

@@ -17,7 +17,7 @@ import {
   maxEditItems,
   type Settled,
   type WriteOptions,
-} from '../../client/direct/index.js';
+} from '../../client/core/index.js';
 import { parsedJson } from './member-expiries.js';
 
 /** The CRDT types. Buckets of the other merge kinds store plain bytes. */

@@ -4,7 +4,7 @@
  * other, and a repeated import leaves the same values.
  */
 import { bytesOfShown, RingraftError, shownBytes } from '../../base/index.js';
-import type { BatchOperation, KeyClient, Settled, WriteOptions } from '../../client/direct/index.js';
+import type { BatchOperation, KeyClient, Settled, WriteOptions } from '../../client/core/index.js';
 import { atLine } from './record.js';
 
 export function siblingsText(siblings: readonly Buffer[], mayBeText: (text: string) => boolean): string {

@@ -5,7 +5,7 @@
 import { isRingraftError, newestFeatureLevel, pause, RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
 import { fetchView } from '../../client/admin/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { levelOf, mapSubject, type NodeStatus } from '../../protocol/wire/index.js';
 import { fetchHealth } from '../health/index.js';
 import { logPathOf, logTail } from './paths.js';

@@ -5,7 +5,7 @@
 
 import { pause, RingraftError } from '../../base/index.js';
 import { fetchView, type Waiter, waitUntil } from '../../client/admin/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { Needed } from '../../protocol/health/index.js';
 import { areLeadersBalanced, fetchHealth, type NotBackReason, reasonNotBack } from '../health/index.js';
 import { readMembership } from './membership.js';

@@ -1,6 +1,7 @@
 /** The two buckets of a move, as the copy and the comparison read and write them. Every call is retried while that may help. */
 import { type Clock, isRingraftError, pause, RingraftError } from '../../base/index.js';
-import { orderedCallsOf, type RingraftClient, type Settled, type Trim } from '../../client/direct/index.js';
+import { type RingraftClient, type Settled } from '../../client/core/index.js';
+import { orderedCallsOf, type Trim } from '../../client/routing/index.js';
 import type { JetStreamInfo, JetStreamStream } from '../../protocol/transport/index.js';
 import { type BucketHead, KeyChange, type MapBucket, type VersionPage } from '../../protocol/wire/index.js';
 import { type SourceVersion, type Translation, versionOf } from './source-versions.js';

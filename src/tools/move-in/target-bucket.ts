@@ -2,7 +2,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { RingraftError } from '../../base/index.js';
 import { fetchBuckets, runBucketCommand } from '../../client/admin/index.js';
-import { orderedCallsOf, type RingraftClient } from '../../client/direct/index.js';
+import { type RingraftClient } from '../../client/core/index.js';
+import { orderedCallsOf } from '../../client/routing/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import {
   type BucketHead,

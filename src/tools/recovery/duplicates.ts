@@ -4,7 +4,7 @@
  */
 import { isRingraftError } from '../../base/index.js';
 import { type EqualValues, findEqual } from '../../client/admin/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 
 /** `problem` is the reason why the index could not be searched. */

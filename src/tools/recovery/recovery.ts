@@ -12,7 +12,7 @@ import {
   randomId,
 } from '../../base/index.js';
 import { fetchMap, waitUntil } from '../../client/admin/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { type ClusterMap, generationOf, maxFrozenMs } from '../../protocol/wire/index.js';
 import { NextMap } from './next-map.js';
 import { Planner, type RecoveryPlan } from './plan.js';

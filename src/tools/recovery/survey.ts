@@ -9,7 +9,7 @@ import {
   RingraftError,
   supports,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import {
   type ClusterMap,
   generationOf,

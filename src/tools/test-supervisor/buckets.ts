@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import { fetchBuckets, order, runBucketCommand } from '../../client/admin/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import type { StoreAdministration } from '../../client/sdk/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { PlannedBucket } from './messages.js';

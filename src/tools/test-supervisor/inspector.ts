@@ -2,7 +2,7 @@
 
 import { type NodeId, newestFeatureLevel, RingraftError, storedKeyIn, systemClock } from '../../base/index.js';
 import { fetchMap } from '../../client/admin/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { ClusterHealth } from '../../protocol/health/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';

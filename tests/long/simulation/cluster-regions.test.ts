@@ -4,7 +4,7 @@
  * Method: simulated scenarios (`cluster-scenario.ts`) with a round trip of 40 ms between regions.
  */
 import test from '#ava';
-import type { ReadOptions } from '../../../src/client/direct/index.js';
+import type { ReadOptions } from '../../../src/client/core/index.js';
 import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { allShards } from '../../../src/protocol/wire/index.js';
 import { spreadWarnings } from '../../../src/tools/ring-view/index.js';

@@ -6,7 +6,7 @@
 import { join } from 'node:path';
 import t from '#tap';
 import { systemClock, systemRandom } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { CheckpointFacts } from '../../../src/protocol/wire/index.js';
 import { createBackup, findBackup, type Manifest, pruneBackups } from '../../../src/tools/backup/index.js';
 import { openStorage } from '../../../src/tools/backup-targets/index.js';

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { isRingraftError } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 import { SmallDisk } from '../../../src/tools/faults/index.js';
 import { allNew, TestCluster } from '../../support/cluster.js';
 import { withoutSmallDisk as skip } from '../../support/small-disk.js';

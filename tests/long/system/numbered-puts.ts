@@ -3,7 +3,7 @@
  * stored history. That history also has the puts that took effect without an acknowledgement.
  */
 import { ErrorCode, type NatsConnection, type NatsError } from 'nats';
-import type { RingraftClient } from '../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 
 const history = 64;
 export const buckets = [

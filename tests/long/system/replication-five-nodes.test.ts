@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { fetchMap } from '../../../src/client/admin/index.js';
-import type { Consistency } from '../../../src/client/direct/index.js';
+import type { Consistency } from '../../../src/client/core/index.js';
 import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { allShards, type ClusterMap, isMoving } from '../../../src/protocol/wire/index.js';
 import { readyCluster } from '../../support/ready-cluster.js';

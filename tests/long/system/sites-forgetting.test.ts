@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from '#tap';
-import type { RingraftClient } from '../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { hastyBuild } from '../../support/hasty-build.js';
 import { Link } from '../../support/link.js';

@@ -9,7 +9,7 @@
  * 4. Nothing that a login allows is denied.
  */
 import { isRingraftError, messageOf } from '../../../src/base/index.js';
-import type { TransactionRequest } from '../../../src/client/direct/index.js';
+import type { TransactionRequest } from '../../../src/client/core/index.js';
 import { Violation } from '../checks.js';
 import type { Program } from './program.js';
 import { Call, wrongValue } from './reads.js';

@@ -3,8 +3,8 @@
  * `../mutants.ts`.
  */
 
-import { Coordinator } from '../../../src/client/direct/transactions/coordinator.js';
 import { KeptLease } from '../../../src/client/locks/index.js';
+import { Coordinator } from '../../../src/client/routing/transactions/coordinator.js';
 import { FencedBus } from '../../../src/node/cluster/fenced-bus.js';
 import { ClaimedDirectory } from '../../../src/node/daemon/identity.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';

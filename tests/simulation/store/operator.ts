@@ -2,7 +2,7 @@
 
 import { isRingraftError, messageOf, pause } from '../../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../src/client/admin/index.js';
-import type { RingraftClient } from '../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 import { evictionPolicies, type RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
 import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../src/tools/backup-targets/index.js';

@@ -4,7 +4,8 @@
  */
 
 import { newestFeatureLevel, supports } from '../../../src/base/index.js';
-import { connectClient, type RingraftClient } from '../../../src/client/direct/index.js';
+import { type RingraftClient } from '../../../src/client/core/index.js';
+import { connectClient } from '../../../src/client/direct/index.js';
 import type { OrderedReads } from '../../../src/node/watch/index.js';
 import { levelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
 import { checkLeases } from '../agreement.js';

@@ -5,7 +5,7 @@
  * 2. A value counts with its length, also if it is in a value file. Only older versions add to that.
  */
 import { measureBucket } from '../../../src/client/admin/index.js';
-import type { KeyClient, ScanItem, ScanOptions } from '../../../src/client/direct/index.js';
+import type { KeyClient, ScanItem, ScanOptions } from '../../../src/client/core/index.js';
 import type { Program } from './program.js';
 import { type Call, type Moment, wrongValue } from './reads.js';
 import type { Run } from './run.js';

@@ -8,7 +8,8 @@
  * 3. TTLs are judged at that moment, however late a key is read.
  */
 import { pause } from '../../../src/base/index.js';
-import { ignoreFailure, inSnapshot, type ScanItem, snapshotsOf } from '../../../src/client/direct/index.js';
+import { ignoreFailure, inSnapshot, type ScanItem } from '../../../src/client/core/index.js';
+import { snapshotsOf } from '../../../src/client/routing/index.js';
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
 import { wrongPair } from './pairs.js';

@@ -9,7 +9,7 @@
  * 6. In an ordered bucket, a write gets a higher revision than every write that was committed before its request.
  */
 import { isRingraftError, messageOf, type RingraftError } from '../../../src/base/index.js';
-import type { WriteOptions } from '../../../src/client/direct/index.js';
+import type { WriteOptions } from '../../../src/client/core/index.js';
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
 import { coldKey, hotKey, isDeletable, memberKeys, orderKey, pairKeys } from './keys.js';

@@ -7,14 +7,15 @@ const member =
   /^ {2}(?:(?:static|abstract|override|async|readonly|get|set) )*\*?(?:\[Symbol\.(\w+)\]|(\w+))\??(?:[<(:]| =)/gm;
 const parameterProperty = /^ {4}(?:public )?readonly (\w+)\??:/gm;
 
-/** With those of its base classes in the same folder of `src`. */
+/** With those of its base classes in the same folder of `src`, or in the client core. */
 export function membersOf(folder: string, name: string): readonly string[] {
-  const directory = join(packageRoot(), 'src', folder);
+  const directories = [folder, 'client/core'].map((each) => join(packageRoot(), 'src', each));
   const declaration = new RegExp(`^(?:export )?(?:abstract )?class ${name}\\b(.*)\\n([\\s\\S]*?)^}`, 'm');
   const [, heading = '', body] =
-    readdirSync(directory)
+    directories
+      .flatMap((directory) => readdirSync(directory).map((file) => join(directory, file)))
       .filter((file) => file.endsWith('.ts'))
-      .map((file) => declaration.exec(readFileSync(join(directory, file), 'utf8')))
+      .map((file) => declaration.exec(readFileSync(file, 'utf8')))
       .find((match) => match !== null) ?? [];
   if (body === undefined) throw new Error(`src/${folder} has no class ${name}`);
   const parameters = /^ {2}(?:private )?constructor\(\n[\s\S]*?^ {2}\)/m.exec(body)?.[0] ?? '';

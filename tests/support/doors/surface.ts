@@ -55,7 +55,7 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
     ['client/locks', 'Elected', [], `${held} name fencing proclaim`],
     ['client/locks', 'KeptLease', [], `${held} grant grantOwn require checkOnChange name revision ttlMs`],
     [
-      'client/direct',
+      'client/routing',
       'Client',
       client,
       `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany paged ordered stamped snapshots bucketNamed hasSingleServer homeDoor close`,
@@ -95,7 +95,7 @@ async function descriptions({ direct, admin }: Opened['doors']): Promise<Compari
   const rows = [
     // `createBucket` accepts what `buckets` returned.
     ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror', 'description', 'metadata', ...unusedBySdk]],
-    ['client/direct', namesIn(direct)],
+    ['client/core', namesIn(direct)],
     ['client/nats-kv', words('filter olderMillis')],
   ] as const;
   const comparisons: Comparison[] = [];

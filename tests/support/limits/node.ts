@@ -1,7 +1,7 @@
 /** One real node with a bound on its memory, and the clients that go past its limits. */
 import { setImmediate } from 'node:timers/promises';
 import { connect, type NatsConnection, headers as natsHeaders } from 'nats';
-import type { RingraftClient } from '../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 import { allocatorSettings } from '../../../src/tools/local-cluster/processes.js';
 import { allNew, TestCluster } from '../cluster.js';
 

@@ -1,7 +1,7 @@
 /** The benchmark client of Ringraft. It uses the TypeScript client as an application would. */
 import { prefixEnd } from '../../../base/index.js';
 import type { ChangesConnection, connect, connectForChanges } from '../../../client/connection/index.js';
-import type { RingraftClient, Settled } from '../../../client/direct/index.js';
+import type { RingraftClient, Settled } from '../../../client/core/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
 import type { Dataset, ReadLevel } from '../workload.js';
 import { bucketName, clusterName } from './deployment.js';

@@ -1,5 +1,5 @@
 /** Checks individual responses, and that a key stays unchanged after its last write. */
-import type { Consistency } from '../../../client/direct/index.js';
+import type { Consistency } from '../../../client/core/index.js';
 import { inOrder, type Operation, revisionOf, seenOf, type Violation } from '../operation.js';
 import { callInWords, keyName, short } from '../operation-text.js';
 

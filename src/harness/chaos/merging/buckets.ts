@@ -3,7 +3,7 @@
  * a key's final value. Each value is written by one call only, so a value identifies its write.
  */
 import { type Random, randomBetween } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import type { MergeKind } from '../../../protocol/wire/index.js';
 import {
   boundsOfCount,

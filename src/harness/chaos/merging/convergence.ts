@@ -3,7 +3,7 @@
  * of a key must be equal.
  */
 import { type Clock, isRingraftError, pause } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import { look, type MergingName } from './buckets.js';
 
 const pollMs = 250;

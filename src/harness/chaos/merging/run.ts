@@ -6,7 +6,7 @@
  * Call order: `start`, faults, heal, `stop`, `finish`.
  */
 import { type Clock, isRingraftError, messageOf, pause, type Random, RingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import type { Limits } from '../limits.js';
 import { beat } from '../open-loop.js';
 import type { Shards } from '../shards.js';

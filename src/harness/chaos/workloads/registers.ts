@@ -1,6 +1,6 @@
 /** Reads, puts, deletes and compare-and-swaps on a few hot keys. Each key's history must be linearizable. */
 import { type Random, randomBetween } from '../../../base/index.js';
-import type { Consistency } from '../../../client/direct/index.js';
+import type { Consistency } from '../../../client/core/index.js';
 import { judgeRegister } from '../judges/index.js';
 import type { Call, Operation } from '../operation.js';
 import type { Generation, Plan, Verdict, Worker } from '../rotation.js';

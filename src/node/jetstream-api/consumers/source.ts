@@ -9,7 +9,7 @@
  * 4. Nothing is returned once the bucket's name belongs to another bucket, or to none.
  */
 import { append, type Clock, isRingraftError, type Logger, pause, RingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import { isPassing, type RetainedRemovals, type Selection, type Watches } from '../../watch/index.js';
 import type { Budget } from './budget.js';

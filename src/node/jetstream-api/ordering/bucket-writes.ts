@@ -5,7 +5,7 @@
  * resolved again, so the writes reach its successor in arrival order.
  */
 import { RingraftError } from '../../../base/index.js';
-import type { StampedCalls } from '../../../client/direct/index.js';
+import type { StampedCalls } from '../../../client/routing/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import { type ArrivedWrite, WriteChain, type WritePlan } from './write-chain.js';

@@ -13,7 +13,8 @@ import {
   type ShardId,
   systemBucketId,
 } from '../../../base/index.js';
-import { type StampedCalls, writeOperation } from '../../../client/direct/index.js';
+import { writeOperation } from '../../../client/core/index.js';
+import { type StampedCalls } from '../../../client/routing/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   decodeFenceReport,

@@ -8,7 +8,8 @@
  * 3. A write that has failed is never sent again. Later writes have higher stamps, so it cannot take effect after them.
  * 4. A write of several steps runs alone, and each step that changes a key is stamped.
  */
-import { isGone, isUnlookedFor, type StampedCalls, type Submit } from '../../../client/direct/index.js';
+import { isGone } from '../../../client/core/index.js';
+import { isUnlookedFor, type StampedCalls, type Submit } from '../../../client/routing/index.js';
 import type { MapBucket, Operation, OperationResult, WriteStamp } from '../../../protocol/wire/index.js';
 import type { Refusal } from '../errors.js';
 import { type FencedArc, type Fences, waitedTooLong } from './fences.js';

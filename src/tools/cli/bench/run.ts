@@ -1,7 +1,7 @@
 /** Runs one benchmark: generates the load, measures it and shows the live display. */
 import type { Clock } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import { LoadRun, type Pressure } from '../../load-generator/index.js';
 import type { Io } from '../../terminal/index.js';
 import { LiveView } from './live-view.js';

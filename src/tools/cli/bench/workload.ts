@@ -1,6 +1,6 @@
 /** The benchmark workload: operations on random keys, numbered from `bench/000000000`. */
 import { seededRandom } from '../../../base/index.js';
-import type { Consistency, RingraftClient } from '../../../client/direct/index.js';
+import type { Consistency, RingraftClient } from '../../../client/core/index.js';
 import { inPieces, KeyChooser, numberedKey, type Operate, randomValue } from '../../load-generator/index.js';
 
 export const benchOperations = ['put', 'get', 'mixed'] as const;

@@ -1,7 +1,7 @@
 /** kvctl bench: measures throughput and latency, and optionally compares them with an earlier run. */
 import { RingraftError } from '../../../base/index.js';
 import { parseCount, parseDuration, parseSize } from '../../../base/text/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import type { Pressure } from '../../load-generator/index.js';
 import { colorsFor, exitCodes, json, startProgress, write } from '../../terminal/index.js';
 import { type Comparison, comparisonOf } from '../bench/comparison.js';

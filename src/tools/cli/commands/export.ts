@@ -1,7 +1,7 @@
 /** kvctl export: writes the keys of a bucket to a file that `kvctl import` can read. */
 import { RingraftError } from '../../../base/index.js';
 import { counted } from '../../../base/text/index.js';
-import { inBulk, type ScanItem, type ScanOptions, withLifetimes } from '../../../client/direct/index.js';
+import { inBulk, type ScanItem, type ScanOptions, withLifetimes } from '../../../client/core/index.js';
 import {
   type ExportFormat,
   type ExportOptions,

@@ -1,7 +1,7 @@
 /** kvctl exporter: a Prometheus exporter that serves the metrics of all nodes and of the cluster at one endpoint. */
 
 import { viewIfManaged } from '../../../client/admin/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import type { ClusterHealth } from '../../../protocol/health/index.js';
 import {
   type ClusterMetrics,

@@ -1,7 +1,7 @@
 /** kvctl find: queries a secondary index. */
 import { RingraftError } from '../../../base/index.js';
 import { parseCount, shellWord } from '../../../base/text/index.js';
-import type { FindOptions, FoundItem, KeyClient } from '../../../client/direct/index.js';
+import type { FindOptions, FoundItem, KeyClient } from '../../../client/core/index.js';
 import { type IndexSelection, parseCondition, type Where } from '../../../protocol/indexes/index.js';
 import { exitCodes, JoinedWrites, json, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';

@@ -1,7 +1,7 @@
 /** kvctl history: lists the retained versions of a key. */
 
 import { formatTime } from '../../../base/text/index.js';
-import type { KeptVersion } from '../../../client/direct/index.js';
+import type { KeptVersion } from '../../../client/core/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 import type { Context } from '../frame/context.js';

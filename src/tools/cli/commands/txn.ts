@@ -1,7 +1,7 @@
 /** kvctl txn: runs an atomic if/then/else transaction. */
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../base/index.js';
-import { type TransactionOutcome, type TransactionResult, transactionWords } from '../../../client/direct/index.js';
+import { type TransactionOutcome, type TransactionResult, transactionWords } from '../../../client/core/index.js';
 import { colorsFor, exitCodes, json, readAll, table, write } from '../../terminal/index.js';
 import { type Command, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';

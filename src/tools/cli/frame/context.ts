@@ -20,7 +20,7 @@ import type {
   StreamAddress,
   Watched,
 } from '../../../client/connection/index.js';
-import type { Consistency, KeyClient, RingraftClient } from '../../../client/direct/index.js';
+import type { Consistency, KeyClient, RingraftClient } from '../../../client/core/index.js';
 import { type ClusterConfig, loadConfig } from '../../../protocol/config/index.js';
 import { mapSubject } from '../../../protocol/wire/index.js';
 import {

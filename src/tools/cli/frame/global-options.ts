@@ -1,7 +1,7 @@
 /** The options that every command takes. */
 
 import { encodings } from '../../../base/text/index.js';
-import { consistencies } from '../../../client/direct/index.js';
+import { consistencies } from '../../../client/core/index.js';
 import { defaultTimeout } from './context.js';
 import { outputs } from './outputs.js';
 import type { Argv } from './yargs.js';

@@ -1,7 +1,7 @@
 /** Lets `kvctl backup` record the last successful backup in the cluster. */
 import { resolve, sep } from 'node:path';
 import { BackupReporter } from '../../../client/admin/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import type { Context } from '../frame/context.js';
 
 export const backupReporter = ({ clock, io }: Context, client: RingraftClient, shown: string): BackupReporter =>

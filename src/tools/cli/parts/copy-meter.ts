@@ -6,7 +6,7 @@
  */
 import { formatAge, formatBytes } from '../../../base/text/index.js';
 import { movesLeft } from '../../../client/admin/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import type { ClusterView, NodeStatus } from '../../../protocol/wire/index.js';
 import { minCopiedPart } from '../../health/index.js';
 import type { Context } from '../frame/context.js';

@@ -8,7 +8,7 @@ import type {
   ContainsResult,
   DoneResult,
   MembersResult,
-} from '../../../client/direct/index.js';
+} from '../../../client/core/index.js';
 import { type OperationDescription, type OperationName, operations } from '../../../protocol/operations/index.js';
 import { exitCodes, json, readAll, write } from '../../terminal/index.js';
 import { type Arguments, type Command, optionalText, text, texts } from '../frame/command.js';

@@ -1,7 +1,7 @@
 /** Shows the progress of a node drain. */
 
 import { isRingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import { neededText } from '../../../protocol/health/index.js';
 import type { NodeView } from '../../../protocol/wire/index.js';
 import { fetchConfirmedHealth } from '../../health/index.js';

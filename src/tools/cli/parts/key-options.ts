@@ -1,7 +1,7 @@
 /** The options of single-key commands, and the output of read results. */
 import { isUtf8 } from 'node:buffer';
 import { parseCount, parseDuration } from '../../../base/text/index.js';
-import type { KeyFacts, ReadOptions, Served, WriteOptions } from '../../../client/direct/index.js';
+import type { KeyFacts, ReadOptions, Served, WriteOptions } from '../../../client/core/index.js';
 import { exitCodes, inOneLine } from '../../terminal/index.js';
 import { type Arguments, availableOf, flag, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';

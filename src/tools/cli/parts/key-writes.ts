@@ -1,7 +1,7 @@
 /** Reads the value for a write (from the argument, a file or standard input), and prints the write's result. */
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../base/index.js';
-import type { PutResult } from '../../../client/direct/index.js';
+import type { PutResult } from '../../../client/core/index.js';
 import { json, readAll, write } from '../../terminal/index.js';
 import { type Arguments, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';

@@ -1,7 +1,7 @@
 /** The shared implementation of `scan` and `keys`: lists keys in order, with or without values. */
 
 import { counted, parseCount } from '../../../base/text/index.js';
-import type { ScanItem, ScanOptions } from '../../../client/direct/index.js';
+import type { ScanItem, ScanOptions } from '../../../client/core/index.js';
 import { exitCodes, JoinedWrites } from '../../terminal/index.js';
 import { type Arguments, flag, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';

@@ -2,7 +2,7 @@
 import { RingraftError } from '../../../base/index.js';
 import { parseCount } from '../../../base/text/index.js';
 import { fetchMap, fetchView } from '../../../client/admin/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import { type ClusterMap, minReportedPerSecond } from '../../../protocol/wire/index.js';
 import type { Seen, Targets } from '../../autoscale/index.js';
 import { type Arguments, optionalText } from '../frame/command.js';

@@ -1,7 +1,7 @@
 /** The additional options and output of key commands for leaderless buckets. */
 import { type ShownBytes, shownBytes } from '../../../base/index.js';
 import { counted, parseCount } from '../../../base/text/index.js';
-import type { Merged, ReadOptions, WriteOptions } from '../../../client/direct/index.js';
+import type { Merged, ReadOptions, WriteOptions } from '../../../client/core/index.js';
 import { type Arguments, optionalFlag, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';

@@ -1,6 +1,6 @@
 /** Asks the nodes for the snapshots of replica moves. The manager knows only log positions, which stand still meanwhile. */
 import { isRingraftError, systemShardId } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import type { ClusterView, MoveView, NodeStatus } from '../../../protocol/wire/index.js';
 import { type SnapshotProgress, snapshotProgressOf } from '../../health/index.js';
 

@@ -2,7 +2,7 @@
  * The Redis SET options after `kvctl set KEY VALUE`. Each is either supported, or rejected with the kvctl alternative.
  */
 import { RingraftError } from '../../../base/index.js';
-import type { WriteOptions } from '../../../client/direct/index.js';
+import type { WriteOptions } from '../../../client/core/index.js';
 import type { Context } from '../frame/context.js';
 
 type Expiry = { readonly unitMs: number; readonly isAbsolute: boolean; readonly what: string };

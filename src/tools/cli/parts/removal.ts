@@ -1,7 +1,7 @@
 /** `kvctl del --prefix`: deletes all keys with a prefix. */
 import { afterEffect } from '../../../base/index.js';
 import { counted } from '../../../base/text/index.js';
-import type { KeyClient, Settled, WriteOptions } from '../../../client/direct/index.js';
+import type { KeyClient, Settled, WriteOptions } from '../../../client/core/index.js';
 import { exitCodeOf, exitCodes, inOneLine, json, startProgress, write } from '../../terminal/index.js';
 import { confirmed } from '../frame/confirm.js';
 import type { Context } from '../frame/context.js';

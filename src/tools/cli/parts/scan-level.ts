@@ -1,6 +1,6 @@
 /** The consistency options of scans. */
 import { RingraftError } from '../../../base/index.js';
-import type { ScanOptions } from '../../../client/direct/index.js';
+import type { ScanOptions } from '../../../client/core/index.js';
 import { type Arguments, availableOf } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 

@@ -1,5 +1,5 @@
 /** Streaming printers for scan results, one per output format. Except in JSON, each sibling gets its own line. */
-import type { ScanItem } from '../../../client/direct/index.js';
+import type { ScanItem } from '../../../client/core/index.js';
 import { colorsFor, GrowingList, GrowingTable } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import type { Output } from '../frame/outputs.js';

@@ -3,7 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import { keyAfter } from '../../../base/index.js';
 import { decodeText, type Encoding, encodings, shellWord } from '../../../base/text/index.js';
-import type { ScanOptions } from '../../../client/direct/index.js';
+import type { ScanOptions } from '../../../client/core/index.js';
 import { type Arguments, flag, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';

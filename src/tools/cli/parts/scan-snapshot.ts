@@ -1,5 +1,5 @@
 /** The `--snapshot` option of the commands that scan. */
-import { checkSnapshotLevel, type ScanItem, type ScanOptions } from '../../../client/direct/index.js';
+import { checkSnapshotLevel, type ScanItem, type ScanOptions } from '../../../client/core/index.js';
 import { type Arguments, availableOf, flag } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 

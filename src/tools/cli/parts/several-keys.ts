@@ -1,7 +1,7 @@
 /** Requests with several keys: reports the result or error of each key, and returns the highest exit code. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { shellWord } from '../../../base/text/index.js';
-import type { Settled } from '../../../client/direct/index.js';
+import type { Settled } from '../../../client/core/index.js';
 import { exitCodeOf, exitCodes, inOneLine, json, write } from '../../terminal/index.js';
 import { type Arguments, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';

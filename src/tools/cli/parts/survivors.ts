@@ -24,7 +24,7 @@ import {
   type ScanItem,
   type ScanOptions,
   scanBounds,
-} from '../../../client/direct/index.js';
+} from '../../../client/core/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type ClusterMap,

@@ -25,7 +25,7 @@ import {
   requestFields,
   type TransactionRequest,
   transactionWords,
-} from '../../../client/direct/index.js';
+} from '../../../client/core/index.js';
 
 type Fields = Readonly<Record<string, unknown>>;
 type Warn = (message: string) => void;

@@ -10,7 +10,7 @@ import {
   type TransactionComparison,
   type TransactionWork,
   transactionWords,
-} from '../../../client/direct/index.js';
+} from '../../../client/core/index.js';
 import { isUnicode } from './transaction-json.js';
 
 export type TextReader = {

@@ -6,7 +6,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { isRingraftError, mapKey, markedEncoding, RingraftError } from '../../../base/index.js';
-import { checkTransaction, type TransactionRequest, type TransactionWork } from '../../../client/direct/index.js';
+import { checkTransaction, type TransactionRequest, type TransactionWork } from '../../../client/core/index.js';
 import { comparisonIn, isComparison, operationIn, type TextReader } from './transaction-lines.js';
 
 type Line = { readonly number: number; readonly text: string };

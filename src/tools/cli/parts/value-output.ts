@@ -1,7 +1,7 @@
 /** Prints a value as the entire output of a command. */
 
 import { shellWord } from '../../../base/text/index.js';
-import type { GetResult } from '../../../client/direct/index.js';
+import type { GetResult } from '../../../client/core/index.js';
 import { json, valueInLines, write } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import { factFields, keyFields, valueFields } from './key-options.js';

@@ -1,6 +1,6 @@
 /** Starts the web console with kvctl's messages for findings and hot keys. */
 import { askTraffic, bucketNameIn } from '../../../client/admin/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import { type BusyKeys, type ConsoleParts, startConsole } from '../../console/index.js';
 import { findingText } from './findings.js';
 import { adviceOn, trafficOf } from './hot-keys.js';

@@ -1,7 +1,7 @@
 /** Fallbacks and advice of read-only commands when shards have lost their majority. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { fetchMap } from '../../../client/admin/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import { type ClusterMap, withWholeBuckets } from '../../../protocol/wire/index.js';
 import type { Command } from '../frame/command.js';
 import type { Context } from '../frame/context.js';

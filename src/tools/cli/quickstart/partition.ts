@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { isRingraftError, pause, systemClock } from '../../../base/index.js';
 import { formatAge } from '../../../base/text/index.js';
 import { runBucketCommand } from '../../../client/admin/index.js';
-import type { GetResult, RingraftClient } from '../../../client/direct/index.js';
+import type { GetResult, RingraftClient } from '../../../client/core/index.js';
 import { brokerOf, injectFault, removeFault } from '../../faults/index.js';
 import {
   type Connect,

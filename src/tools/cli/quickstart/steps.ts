@@ -2,7 +2,7 @@
 
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { order } from '../../../client/admin/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import { initHash, ringHash } from '../../../protocol/ring/index.js';
 import { type LeadersSetting, leadingNodeOf } from '../../../protocol/wire/index.js';
 import { fetchHealth, mapWithLeaders } from '../../health/index.js';

@@ -5,7 +5,7 @@
 
 import { isRingraftError, messageOf } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
-import type { RingraftClient } from '../../../client/direct/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import { leadingNodeOf } from '../../../protocol/wire/index.js';
 import {
   type Connect,

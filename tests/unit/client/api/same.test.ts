@@ -6,7 +6,7 @@
 import test from '#ava';
 import { type Clock, levelFor, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
-import type { KeyClient } from '../../../../src/client/direct/index.js';
+import type { KeyClient } from '../../../../src/client/core/index.js';
 import { anyBucketChecks, anyKeyChecks, keyClientChecks } from '../../../support/key-client-checks.js';
 import type { LocalBus } from '../../../support/local-bus.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';

@@ -1,7 +1,7 @@
 /** Goal: the queue keeps call order, creates the operations of batches lazily, and drops expired ones. */
 import test from '#ava';
-import { AdmissionQueue } from '../../../../src/client/direct/admission-queue.js';
-import type { PendingOperation } from '../../../../src/client/direct/pending-operation.js';
+import { AdmissionQueue } from '../../../../src/client/core/admission-queue.js';
+import type { PendingOperation } from '../../../../src/client/routing/pending-operation.js';
 import { countHeld } from '../../../support/reachable.js';
 
 const operation = (index: number, deadlineMs: number): PendingOperation => ({ index, deadlineMs }) as PendingOperation;

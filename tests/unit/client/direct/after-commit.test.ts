@@ -6,7 +6,7 @@ import test from '#ava';
 import { nodeId, RingraftError, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { createUniqueIndex } from '../../../../src/client/admin/index.js';
 import { connectRequests, type Watcher } from '../../../../src/client/api/index.js';
-import type { KeyClient, RingraftClient, TransactionRequest } from '../../../../src/client/direct/index.js';
+import type { KeyClient, RingraftClient, TransactionRequest } from '../../../../src/client/core/index.js';
 import { errorOf } from '../../../../src/client/nats-kv/errors.js';
 import { removeAll } from '../../../../src/client/nats-kv/removal.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
-import { Inbox } from '../../../../src/client/direct/inbox.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
+import { Inbox } from '../../../../src/protocol/transport/inbox.js';
 import { rejection } from '../../../support/client-fixture.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';

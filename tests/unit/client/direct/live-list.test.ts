@@ -1,5 +1,5 @@
 import test from '#ava';
-import { type Listed, LiveList } from '../../../../src/client/direct/live-list.js';
+import { type Listed, LiveList } from '../../../../src/client/core/live-list.js';
 
 type Named = Listed & { readonly name: string };
 

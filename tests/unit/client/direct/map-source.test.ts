@@ -1,8 +1,8 @@
 /** Goal: a request for the cluster map outlasts a slow response, and otherwise says what went wrong. Method: scripted responses. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import { Inbox } from '../../../../src/client/direct/inbox.js';
-import { MapSource } from '../../../../src/client/direct/map-source.js';
+import { MapSource } from '../../../../src/client/routing/map-source.js';
+import { Inbox } from '../../../../src/protocol/transport/inbox.js';
 import { encodeAnswer, mapSubject } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';

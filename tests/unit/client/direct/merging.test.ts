@@ -6,7 +6,7 @@
 import test from '#ava';
 import { type Clock, type NodeId, type RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
-import type { KeyClient } from '../../../../src/client/direct/index.js';
+import type { KeyClient } from '../../../../src/client/core/index.js';
 import { decodeMergeRequest, encodeMergeFacts } from '../../../../src/protocol/wire/index.js';
 import { type Fixture, rejection, startFixture } from '../../../support/client-fixture.js';
 import { refusal, result } from '../../../support/fake-cluster.js';

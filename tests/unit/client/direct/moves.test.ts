@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
-import { RoutingTable } from '../../../../src/client/direct/routing-table.js';
+import { RoutingTable } from '../../../../src/client/routing/routing-table.js';
 import { ringHash, ringSize } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapShard } from '../../../../src/protocol/wire/index.js';
 import { type Fixture, startFixture } from '../../../support/client-fixture.js';

@@ -1,7 +1,7 @@
 /** Goal: a 503 (no responders) counts as a refusal of all outstanding batches only when that is certain. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { NodeLink, silentMs } from '../../../../src/client/direct/node-link.js';
+import { NodeLink, silentMs } from '../../../../src/client/routing/node-link.js';
 
 const newLink = (): NodeLink => new NodeLink(nodeId('n1'), '_kv.test.node.n1', 4, (token) => `inbox.${token}`);
 const tokenOf = (link: NodeLink): string => link.replyTo.slice('inbox.'.length);

@@ -4,7 +4,7 @@
  * cover the wraparound.
  */
 import test from '#ava';
-import { NumberedTable } from '../../../../src/client/direct/numbered-table.js';
+import { NumberedTable } from '../../../../src/client/core/numbered-table.js';
 import { fc } from '../../../support/fast-check.js';
 
 /** A table whose next number comes after `last`. */

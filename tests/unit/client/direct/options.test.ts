@@ -5,7 +5,8 @@
 import { createServer } from 'node:net';
 import test, { type ExecutionContext } from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
-import { type BatchOperation, connectClient, type RingraftClient } from '../../../../src/client/direct/index.js';
+import { type BatchOperation, type RingraftClient } from '../../../../src/client/core/index.js';
+import { connectClient } from '../../../../src/client/direct/index.js';
 import { connectNats } from '../../../../src/protocol/transport/index.js';
 import { wrongNatsOption } from '../../../../src/protocol/transport/nats-options.js';
 import { rejection, startFixture } from '../../../support/client-fixture.js';

@@ -3,7 +3,7 @@
  * requests.
  */
 import test from '#ava';
-import { LatencyEstimate } from '../../../../src/client/direct/latency-estimate.js';
+import { LatencyEstimate } from '../../../../src/client/routing/latency-estimate.js';
 import { startFixture } from '../../../support/client-fixture.js';
 import { result } from '../../../support/fake-cluster.js';
 

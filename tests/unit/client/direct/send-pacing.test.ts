@@ -4,7 +4,7 @@
  * Method: the pacing runs alone on a virtual clock, with scripted load and responses.
  */
 import test from '#ava';
-import { SendPacing } from '../../../../src/client/direct/send-pacing.js';
+import { SendPacing } from '../../../../src/client/routing/send-pacing.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /**

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, type ShardId, shardId } from '../../../../src/base/index.js';
-import { maxSpan, SequenceWindow } from '../../../../src/client/direct/sequence-window.js';
+import { maxSpan, SequenceWindow } from '../../../../src/client/routing/sequence-window.js';
 import { startFixture } from '../../../support/client-fixture.js';
 import { refusal, type Verdict } from '../../../support/fake-cluster.js';
 import { fc } from '../../../support/fast-check.js';

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { Shutdown } from '../../../../src/client/direct/shutdown.js';
+import { Shutdown } from '../../../../src/client/routing/shutdown.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 function start(...endings: readonly Promise<void>[]) {

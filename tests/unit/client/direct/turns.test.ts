@@ -1,7 +1,7 @@
 /** Goal: a transaction that waits for its turn finds the outcome of a copy. Method: a coordinator whose shard is a script. */
 import test from '#ava';
 import { bucketId, emptyBytes, newestFeatureLevel, systemClock, systemRandom } from '../../../../src/base/index.js';
-import { Coordinator } from '../../../../src/client/direct/transactions/coordinator.js';
+import { Coordinator } from '../../../../src/client/routing/transactions/coordinator.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
   Branch,

@@ -6,7 +6,7 @@
 import test from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
 import type { Watcher } from '../../../../src/client/api/index.js';
-import type { RingraftClient } from '../../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { leaderKey } from '../../../../src/client/locks/index.js';
 import { connect, json, text } from '../../../../src/client/sdk/index.js';
 import { Store } from '../../../../src/client/sdk/store.js';

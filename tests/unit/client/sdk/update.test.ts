@@ -1,8 +1,8 @@
 /** Goal: `update` with a request id reports a refusal as the shard gave it. Method: a fake client that records refusals. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { TransactionRequest } from '../../../../src/client/direct/index.js';
-import { errorOfOutcome } from '../../../../src/client/direct/transactions/request.js';
+import type { TransactionRequest } from '../../../../src/client/core/index.js';
+import { errorOfOutcome } from '../../../../src/client/core/transactions/request.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { text } from '../../../../src/client/sdk/index.js';
 import { codeNumber } from '../../../../src/protocol/wire/index.js';

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { errorCodes, RingraftError } from '../../../../src/base/index.js';
-import { maxSpan } from '../../../../src/client/direct/sequence-window.js';
+import { maxSpan } from '../../../../src/client/routing/sequence-window.js';
 import { usualLimits } from '../../../../src/node/api/admission.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { maxScanLimit } from '../../../../src/node/api/scan.js';

@@ -3,7 +3,7 @@
  * Method: a service with a real client against fake nodes.
  */
 import test from '#ava';
-import type { ScanOptions } from '../../../../src/client/direct/index.js';
+import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { result } from '../../../support/fake-cluster.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 import { wallStartMs } from '../../../support/virtual-clock.js';

@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
-import { type FindOptions, onPassed, outOfTime } from '../../../../src/client/direct/index.js';
+import { type FindOptions, onPassed, outOfTime } from '../../../../src/client/core/index.js';
 import { type ServiceFixture, startServiceFixture } from '../../../support/service-fixture.js';
 
 type Page = { items: { key: string }[]; more: boolean; resumeAfter?: string };

@@ -1,6 +1,6 @@
 /** Goal: a key with a line break cannot stop a node by reaching the header `Nats-Subject` of a direct get. */
 import test from '#ava';
-import type { RingraftClient } from '../../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { findMessage } from '../../../../src/node/jetstream-api/reads.js';
 
 test('a subject with a line break is refused', async (t) => {

@@ -1,7 +1,7 @@
 /** Goal: a purge holds a bounded list of keys, removes only what it may, and says truly whether it has removed any. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { Trim } from '../../../../src/client/direct/index.js';
+import type { Trim } from '../../../../src/client/routing/index.js';
 import { WriteOrder } from '../../../../src/node/jetstream-api/ordering/write-order.js';
 import { purgeStream } from '../../../../src/node/jetstream-api/purges.js';
 import { configureStream } from '../../../../src/node/jetstream-api/stream-commands.js';

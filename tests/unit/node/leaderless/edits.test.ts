@@ -1,7 +1,7 @@
 /** Goal: an edit does what its changes would do one by one, as a whole, at a cost in proportion to its size. Method: the rules alone, without a node. */
 import test from '#ava';
 import { type BucketId, emptyBytes } from '../../../../src/base/index.js';
-import { prepareForLevel } from '../../../../src/client/direct/feature-gates.js';
+import { prepareForLevel } from '../../../../src/client/routing/feature-gates.js';
 import { believable } from '../../../../src/node/leaderless/coordinator/contradictions.js';
 import { type CausalContext, contextOf } from '../../../../src/node/leaderless/crdt/causal-context.js';
 import { type Change, changed } from '../../../../src/node/leaderless/crdt/changes.js';

@@ -1,7 +1,7 @@
 /** Goal: a leader refuses every key page that a replica could not apply. Method: one valid page, changed in one way each. */
 import test from '#ava';
 import { bucketId, newestFeatureLevel, orderedPrefix } from '../../../../src/base/index.js';
-import { writeOperation } from '../../../../src/client/direct/operation-builder.js';
+import { writeOperation } from '../../../../src/client/core/operation-builder.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import { faultOfPage, misfitOfPage } from '../../../../src/node/multiraft/operations/page-checks.js';
 import {

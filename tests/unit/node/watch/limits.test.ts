@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
-import type { ScanOptions } from '../../../../src/client/direct/index.js';
+import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { Watches } from '../../../../src/node/watch/index.js';
 import { maxRecordsAPage, ReadAdmission, ReadQueues, readLimits } from '../../../../src/node/watch/read-admission.js';
 import { decodePlace, encodePlace, joinedTokens } from '../../../../src/node/watch/resume-token.js';

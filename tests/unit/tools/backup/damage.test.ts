@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { findChain, findMoment, type Manifest, planRestore, pruneBackups } from '../../../../src/tools/backup/index.js';
 import { encodeJson, fileOf, manifestOf, unfinishedOf } from '../../../../src/tools/backup/manifest.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';

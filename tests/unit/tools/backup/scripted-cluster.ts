@@ -1,7 +1,7 @@
 /** Two shards in memory that respond to the requests of a backup, so that the real `createBackup` and `Archive` run without nodes. */
 
 import { type Clock, newestFeatureLevel, nodeId, seededRandom, shardId } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import type { BackupRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
 import { Archive, type ArchiveParts } from '../../../../src/tools/backup/archive.js';

@@ -3,7 +3,7 @@
  * an in-memory client.
  */
 import test from '#ava';
-import type { BatchOperation, BatchResult, GetResult } from '../../../../src/client/direct/index.js';
+import type { BatchOperation, BatchResult, GetResult } from '../../../../src/client/core/index.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 
 const merged = { context: 'AQx', copies: 2, quorum: 'met' } as const;

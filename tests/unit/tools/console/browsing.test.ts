@@ -1,6 +1,6 @@
 /** Goal: the tree and the searches find every key exactly once, with a bounded amount of work per request. */
 import test from '#ava';
-import type { ScanOptions } from '../../../../src/client/direct/index.js';
+import type { ScanOptions } from '../../../../src/client/core/index.js';
 import type { FoundPage, TreeEntry, TreePage } from '../../../../src/tools/console/messages/keys.js';
 import type { FakeClient } from '../../../support/fake-client.js';
 import { idOf, served } from './served.js';

@@ -1,7 +1,7 @@
 /** Goal: the console shows who holds and who waits for a lock, how far mirrors lag, and the slowest operations. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import type { LeaseList } from '../../../../src/tools/console/messages/buckets.js';
 import type { SlowList } from '../../../../src/tools/console/messages/monitoring.js';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import test from '#ava';
 import { nodeId, RingraftError } from '../../../../src/base/index.js';
-import type { PutResult, Settled } from '../../../../src/client/direct/index.js';
+import type { PutResult, Settled } from '../../../../src/client/core/index.js';
 import { Account, DistinctKeys } from '../../../../src/tools/import-export/index.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 import { fc } from '../../../support/fast-check.js';

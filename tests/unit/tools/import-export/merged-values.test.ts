@@ -1,7 +1,7 @@
 /** Goal: an import writes a set or a map in one operation, and member by member where the cluster is too old for that. */
 import test from '#ava';
 import { type MemberExpiries, RingraftError } from '../../../../src/base/index.js';
-import type { BatchOperation, BatchResult, Settled } from '../../../../src/client/direct/index.js';
+import type { BatchOperation, BatchResult, Settled } from '../../../../src/client/core/index.js';
 import { isFormula } from '../../../../src/tools/import-export/formulas.js';
 import { expiriesIn, expiriesText } from '../../../../src/tools/import-export/member-expiries.js';
 import { type MergedKind, MergedStoring } from '../../../../src/tools/import-export/merged-values.js';

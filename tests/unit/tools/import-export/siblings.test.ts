@@ -1,7 +1,7 @@
 /** Goal: siblings are listed and exported, and are siblings again after an import, however often it is repeated. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import type { BatchOperation, BatchResult, ScanItem, Settled } from '../../../../src/client/direct/index.js';
+import type { BatchOperation, BatchResult, ScanItem, Settled } from '../../../../src/client/core/index.js';
 import type { MergeKind } from '../../../../src/protocol/wire/index.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 import { aBucket, aClusterMap } from '../../../support/maps.js';

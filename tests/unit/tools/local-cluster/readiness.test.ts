@@ -1,7 +1,7 @@
 /** Goal: a starting cluster reports its progress in plain words, and one that never starts reports the cause. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import type { RingraftClient } from '../../../../src/client/direct/index.js';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { LevelView } from '../../../../src/protocol/wire/index.js';
 import { type LocalState, systemPorts, untilReady } from '../../../../src/tools/local-cluster/index.js';
 import { hastyClock } from '../../../support/fake-client.js';

@@ -7,8 +7,8 @@
 
 import test from '#ava';
 import { nodeId, RingraftError, systemClock } from '../../../../src/base/index.js';
-import type { RingraftClient, ScanOptions } from '../../../../src/client/direct/index.js';
-import { scanBounds } from '../../../../src/client/direct/scan-bounds.js';
+import type { RingraftClient, ScanOptions } from '../../../../src/client/core/index.js';
+import { scanBounds } from '../../../../src/client/core/scan-bounds.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { startService } from '../../../../src/node/api/index.js';
 import { startJetStream } from '../../../../src/node/jetstream-api/index.js';

@@ -4,7 +4,7 @@
  */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { counted, parseDuration } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/direct/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
 import type { LocalState } from '../../../local-cluster/index.js';
 import {
   memberIds,

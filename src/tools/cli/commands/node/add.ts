@@ -2,7 +2,7 @@
 import { RingraftError } from '../../../../base/index.js';
 import { counted, parseWeight, parseZone } from '../../../../base/text/index.js';
 import { fetchView, movesLeft, nodeIn, waitUntil } from '../../../../client/admin/index.js';
-import type { RingraftClient } from '../../../../client/direct/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
 import type { LocalNode } from '../../../local-cluster/index.js';
 import {

@@ -1,7 +1,7 @@
 /** kvctl node decommission: permanently removes a node from the cluster. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { fetchView, nodeIn, order, waitUntil } from '../../../../client/admin/index.js';
-import type { RingraftClient } from '../../../../client/direct/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ManagerRequest } from '../../../../protocol/wire/index.js';
 import { recordRemoved } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';

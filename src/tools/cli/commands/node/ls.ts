@@ -2,7 +2,7 @@
 import { isRingraftError, lowest } from '../../../../base/index.js';
 import { formatAge, formatBytes } from '../../../../base/text/index.js';
 import { nodeIn, viewIfManaged } from '../../../../client/admin/index.js';
-import type { RingraftClient } from '../../../../client/direct/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
 import type {
   ClusterMap,
   ClusterView,

@@ -2,7 +2,7 @@
 import { RingraftError } from '../../../../base/index.js';
 import { parseId, parseNodeId } from '../../../../base/text/index.js';
 import { fetchMap, fetchView, order, waitUntil } from '../../../../client/admin/index.js';
-import type { RingraftClient } from '../../../../client/direct/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
 import { allShards, type ClusterView, type MoveView } from '../../../../protocol/wire/index.js';
 import type { SnapshotProgress } from '../../../health/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';

@@ -1,7 +1,7 @@
 /** kvctl shard rebuild: discards a replica and rebuilds it from the shard's leader. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { formatCount, parseId } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/direct/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ShardStatus } from '../../../../protocol/wire/index.js';
 import { exitCodes, type Io, inOneLine, unguarded } from '../../../terminal/index.js';
 import { type Command, flag, text } from '../../frame/command.js';

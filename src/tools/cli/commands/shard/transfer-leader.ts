@@ -1,7 +1,7 @@
 /** kvctl shard transfer-leader: transfers the Raft leadership of a shard to another replica. */
 import { RingraftError, systemShardId } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
-import type { RingraftClient } from '../../../../client/direct/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
 import type { MapShard } from '../../../../protocol/wire/index.js';
 import { replicaOf, survey } from '../../../health/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { bucketId, type Clock, pause, RingraftError } from '../../../../../src/base/index.js';
-import type { Key, WriteOptions } from '../../../../../src/client/direct/index.js';
+import type { Key, WriteOptions } from '../../../../../src/client/core/index.js';
 import { FakeClient, kvctl, type RunOptions } from '../../../../support/fake-client.js';
 import { aBucket, aClusterMap } from '../../../../support/maps.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';

@@ -1,0 +1,98 @@
+/** What every client shares: types, methods, option checks, queues, the retry policy and results. */
+export { maxEditItems } from '../../protocol/wire/index.js';
+export {
+  checkedPair,
+  checkedTimeoutMs,
+  checkList,
+  connectKinds,
+  findOptions,
+  noOptions,
+  optionRefusedIn,
+  replicaScanOptions,
+  scanOptions,
+  transactionOptions,
+  wrongBatchOperation,
+  wrongConnectOption,
+} from './accepted-options.js';
+export { batchResult, operationIn, valueIn } from './batch.js';
+export { CallDeadline } from './call-deadline.js';
+export { type KeyClient, type RingraftClient } from './client-interface.js';
+export { type Listed } from './live-list.js';
+export { type ManyKeys, ManyMethods } from './many-methods.js';
+export { mergingOperation, notOrdered, onlyLeaderless } from './merging.js';
+export { type Method, methods } from './methods.js';
+export { NumberedTable } from './numbered-table.js';
+export { onBucket } from './on-bucket.js';
+export {
+  checkedRevision,
+  checkReadNumbers,
+  checkSize,
+  identityOf,
+  keyBytes,
+  placedIn,
+  readOperation,
+  restoreOperation,
+  takeOverOperation,
+  toBytes,
+  writeOperation,
+} from './operation-builder.js';
+export { batchOverheadBytes, fitsMessage, operationBytes } from './operation-size.js';
+export { filtering } from './option-descriptions.js';
+export { addExpiries } from './page-expiries.js';
+export { RequestQueue } from './request-queue.js';
+export { asMerged, factsOf, isGone, levelOf, toPutResult, toScanItem } from './results.js';
+export {
+  attemptTimeout,
+  attemptTimeoutAt,
+  contentionBackoff,
+  defaultTimeoutMs,
+  downMs,
+  maxHops,
+  maxResendSpanMs,
+  nodesPerBackoffStep,
+  probeAfterMs,
+  provenMs,
+  refusalBackoff,
+  sweepIntervalMs,
+  waitingSweepIntervalMs,
+} from './retry-policy.js';
+export {
+  boundsAfter,
+  boundsIn,
+  oneOfSamePlace,
+  resumedAfter,
+  type ScanBounds,
+  scanBounds,
+  scanFilter,
+  scanLimit,
+} from './scan-bounds.js';
+export {
+  inBulk,
+  inSnapshot,
+  onPassed,
+  outOfTime,
+  type ScanHooks,
+  timeLeft,
+  withLifetimes,
+  withSizes,
+} from './scan-hooks.js';
+export { Slots } from './slots.js';
+export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './snapshot-reading.js';
+export { nameTrace, type TraceSource, traceNow } from './trace-source.js';
+export * from './transactions/fields.js';
+export {
+  type BucketOf,
+  conditionsOf,
+  errorOfOutcome,
+  type KnownTransaction,
+  keepsTtl,
+  knownTransaction,
+  namedKeys,
+  outcomeOf,
+  receiptPlace,
+  receiptProbe,
+  ttlMsIn,
+  type WriteCondition,
+} from './transactions/request.js';
+export * from './transactions/types.js';
+export * from './types.js';

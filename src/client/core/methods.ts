@@ -1,0 +1,82 @@
+/**
+ * The client's method table, derived from the operation descriptions: wire kind, accepted options and result
+ * conversion.
+ */
+import {
+  type OperationDescription,
+  type OperationName,
+  operationNames,
+  operations,
+  type ResultKind,
+} from '../../protocol/operations/index.js';
+import type { OperationKind, OperationResult } from '../../protocol/wire/index.js';
+import { optionsOf, type TakenOptions } from './accepted-options.js';
+import {
+  toAppendResult,
+  toContainsResult,
+  toDoneResult,
+  toFoundResult,
+  toGetResult,
+  toHistoryResult,
+  toIncrementResult,
+  toKeyFacts,
+  toLeaseResult,
+  toMembersResult,
+  toOldValueResult,
+  toPutResult,
+} from './results.js';
+import type { MethodName, ResultOf } from './types.js';
+
+export type Method<T> = {
+  /** If several operations share one method and differ only in options, this is the name of the first. */
+  readonly name: OperationName;
+  readonly kind: OperationKind;
+  readonly isRead: boolean;
+  readonly takes: OperationDescription['takes'];
+  readonly options: TakenOptions;
+  readonly tellsOldValue: boolean;
+  /** The CRDT types that support the operation. */
+  readonly merges: OperationDescription['merges'];
+  readonly isOfLeaderless: boolean;
+  readonly isOfLease: boolean;
+  readonly convert: (result: OperationResult) => T;
+};
+
+const conversions = {
+  value: toGetResult,
+  facts: toKeyFacts,
+  revision: toPutResult,
+  found: toFoundResult,
+  number: toIncrementResult,
+  length: toAppendResult,
+  oldValue: toOldValueResult,
+  members: toMembersResult,
+  membership: toContainsResult,
+  versions: toHistoryResult,
+  done: toDoneResult,
+  lease: toLeaseResult,
+} as const satisfies Record<ResultKind, unknown>;
+
+function methodOf(name: OperationName): Method<unknown> {
+  const description: OperationDescription = operations[name];
+  const { kind, access, takes, tells, merges, isOfLeaderless, isOfLease } = description;
+  return {
+    name,
+    kind,
+    isRead: access === 'read',
+    takes,
+    options: optionsOf(description),
+    tellsOldValue: tells === 'oldValue',
+    merges,
+    isOfLeaderless: isOfLeaderless === true,
+    isOfLease: isOfLease === true,
+    convert: conversions[tells],
+  };
+}
+
+const isFirst = (name: OperationName): boolean =>
+  operationNames.find((other) => operations[other].method === operations[name].method) === name;
+
+export const methods = Object.fromEntries(
+  operationNames.filter(isFirst).map((name) => [operations[name].method, methodOf(name)]),
+) as { readonly [Name in MethodName]: Method<ResultOf<Name>> };

@@ -1,0 +1,204 @@
+/** Validates a caller's arguments and builds the wire operation. */
+import { createHash } from 'node:crypto';
+import { asBuffer, type BucketId, described, emptyBytes, RingraftError, storedKeyIn } from '../../base/index.js';
+import {
+  ConditionKind,
+  decodeLease,
+  encodeLease,
+  encodeRestored,
+  type MapBucket,
+  maxLargeValueBytes,
+  needsPayloadWords,
+  type Operation,
+  OperationKind,
+  payloadForValue,
+  type RestoredKey,
+  type TakenKey,
+} from '../../protocol/wire/index.js';
+import { bytesInMessage, fitsMessage, maxOperationBytes } from './operation-size.js';
+import { levelOf } from './results.js';
+import { checkOneCondition } from './transactions/fields.js';
+import type { Key, ReadOptions, WriteOptions } from './types.js';
+
+const maxRequestIdLength = 256;
+
+export function toBytes(given: Key, what: string): Buffer {
+  if (typeof given === 'string') return Buffer.from(given);
+  if (ArrayBuffer.isView(given)) return asBuffer(given);
+  throw new RingraftError('BAD_REQUEST', `a ${what} is text or bytes, not ${described(given)}`);
+}
+
+export function keyBytes(key: Key): Buffer {
+  const bytes = toBytes(key, 'key');
+  if (bytes.length === 0) throw new RingraftError('BAD_REQUEST', 'a key has at least one byte');
+  return bytes;
+}
+
+export function readOperation(
+  bucketId: BucketId,
+  key: Key,
+  options: ReadOptions & Pick<WriteOptions, 'ifRevision'>,
+  kind: OperationKind = OperationKind.Get,
+): Operation {
+  const isOfLease = kind === OperationKind.ShowLease;
+  const revision = isOfLease ? options.ifRevision : options.revision;
+  return {
+    requestId: 0,
+    kind: revision === undefined || isOfLease ? kind : OperationKind.History,
+    bucketId,
+    key: keyBytes(key),
+    value: emptyBytes,
+    condition: revision === undefined || kind === OperationKind.History ? ConditionKind.None : ConditionKind.Revision,
+    expectedRevision: revision === undefined ? 0 : checkedRevision(revision, 1),
+    expectedValue: emptyBytes,
+    ttlMs: 0,
+    level: levelOf(options.consistency),
+    sequence: 0,
+    clientId: emptyBytes,
+    atLeastIndex: 0,
+    maxStalenessMs: 0,
+    maxOldValueBytes: 0,
+    merging: emptyBytes,
+  };
+}
+
+/** The sequence is assigned later, when the pipeline admits the operation. */
+export function writeOperation(
+  kind: OperationKind,
+  bucketId: BucketId,
+  key: Key,
+  value: Key,
+  options: WriteOptions,
+  tellsOldValue = false,
+): Operation {
+  const operation: Operation = {
+    requestId: 0,
+    kind: options.purge === true ? OperationKind.Purge : kind,
+    bucketId,
+    key: keyBytes(key),
+    value: toBytes(value, 'value'),
+    condition: ConditionKind.None,
+    expectedRevision: 0,
+    expectedValue: emptyBytes,
+    ttlMs: checkedTtlMs(options.ttlMs),
+    level: 0,
+    sequence: 0,
+    clientId: emptyBytes,
+    atLeastIndex: 0,
+    maxStalenessMs: 0,
+    maxOldValueBytes: tellsOldValue ? checkedOldValueBytes(options.maxOldValueBytes) : 0,
+    merging: emptyBytes,
+  };
+  setCondition(operation, options);
+  if (options.keepTtl === true) operation.keepsTtl = true;
+  if (options.lease !== undefined || options.leaseRevision !== undefined) operation.lease = leaseIn(options);
+  if (options.requestId !== undefined) Object.assign(operation, identityOf(options.requestId));
+  return operation;
+}
+
+/** Puts the prefix of an ordered bucket before the key and the lease name of a new operation. Hot path. */
+export function placedIn(bucket: MapBucket, operation: Operation): Operation {
+  if (bucket.ringTag === undefined) return operation;
+  operation.key = storedKeyIn(bucket, operation.key);
+  if (operation.lease === undefined) return operation;
+  const { name, revision } = decodeLease(operation.lease);
+  operation.lease = encodeLease({ name: storedKeyIn(bucket, name), revision });
+  return operation;
+}
+
+/** Builds the operation that restores a key from a backup. */
+export function restoreOperation(bucketId: BucketId, restored: RestoredKey): Operation {
+  const { key, floor, lease } = restored;
+  const options = lease === undefined ? {} : { lease };
+  const operation = writeOperation(OperationKind.Restore, bucketId, key, encodeRestored(restored), options);
+  operation.expectedRevision = checkedRevision(floor, 0);
+  return operation;
+}
+
+/** Builds the operation that merges another site's state of a key into a leaderless bucket. */
+export const takeOverOperation = (bucketId: BucketId, { key, value }: TakenKey): Operation =>
+  writeOperation(OperationKind.TakeOver, bucketId, key, value, {});
+
+function leaseIn({ lease, leaseRevision }: WriteOptions): Buffer {
+  if (lease === undefined)
+    throw new RingraftError('BAD_REQUEST', 'leaseRevision needs the name of the lease beside it');
+  const revision = leaseRevision === undefined ? 0 : checkedRevision(leaseRevision, 1);
+  return encodeLease({ name: toBytes(lease, 'lease'), revision });
+}
+
+/** A request id acts as a session of its own: the client id and the sequence are derived from its hash. */
+export function identityOf(requestId: string): Pick<Operation, 'clientId' | 'sequence'> {
+  if (requestId.length === 0 || requestId.length > maxRequestIdLength) {
+    throw new RingraftError('BAD_REQUEST', `a request id has 1 to ${maxRequestIdLength} characters`);
+  }
+  const digest = createHash('sha256').update(requestId).digest();
+  return { clientId: digest.subarray(0, 8), sequence: 1 + (digest.readUIntBE(8, 6) % (2 ** 48 - 2)) };
+}
+
+/** The wire form of an increment's amount. Throws BAD_REQUEST unless it is a safe integer. */
+export function amountOf(by: number): string {
+  if (Number.isSafeInteger(by)) return String(by);
+  throw new RingraftError('BAD_REQUEST', `an amount is a whole number within 2^53, not ${described(by)}`);
+}
+
+function setCondition(operation: Operation, options: WriteOptions): void {
+  checkOneCondition(options);
+  const { ifAbsent, ifRevision, ifValue } = options;
+  if (ifAbsent === true) {
+    operation.condition = ConditionKind.Absent;
+  } else if (ifRevision !== undefined) {
+    operation.expectedRevision = checkedRevision(ifRevision, 0);
+    // Revision 0 means that the key does not exist.
+    operation.condition = ifRevision === 0 ? ConditionKind.Absent : ConditionKind.Revision;
+  } else if (ifValue !== undefined) {
+    operation.condition = ConditionKind.Value;
+    operation.expectedValue = asBuffer(ifValue);
+  }
+}
+
+export function checkedRevision(revision: number, min: number): number {
+  if (Number.isSafeInteger(revision) && revision >= min) return revision;
+  throw new RingraftError('BAD_REQUEST', `a revision is a whole number from ${min}, not ${revision}`);
+}
+
+export function checkedTtlMs(ttlMs: number | undefined): number {
+  if (ttlMs === undefined) return 0;
+  if (!Number.isSafeInteger(ttlMs) || ttlMs < 1) {
+    throw new RingraftError('BAD_REQUEST', `a time to live is a whole number of milliseconds from 1, not ${ttlMs}`);
+  }
+  return ttlMs;
+}
+
+/** `OldValues.prepare` later lowers the limit to what fits into a message. */
+function checkedOldValueBytes(bytes = Number.MAX_SAFE_INTEGER): number {
+  if (Number.isSafeInteger(bytes) && bytes > 0) return bytes;
+  throw new RingraftError('BAD_REQUEST', `maxOldValueBytes is a whole number from 1, not ${bytes}`);
+}
+
+/** Throws TOO_LARGE, naming the limit, when no message can carry the operation. */
+export function checkSize(operation: Operation, maxPayloadBytes: number, isLeaderless = false): void {
+  if (fitsMessage(operation, maxPayloadBytes)) return;
+  const most = maxOperationBytes(maxPayloadBytes);
+  const { key, value, expectedValue } = operation;
+  const size = key.length + value.length + expectedValue.length;
+  const needed = Math.max(bytesInMessage(operation), payloadForValue(value.length, isLeaderless));
+  const isBeyondLimit = operation.kind === OperationKind.Put && value.length > maxLargeValueBytes;
+  const remedy = isBeyondLimit
+    ? `, and a value has at most ${maxLargeValueBytes} bytes with any max_payload`
+    : `: the request ${needsPayloadWords(needed)}`;
+  const message = `key and values have ${size} bytes together; a message of this NATS server carries at most ${most}${remedy}`;
+  throw new RingraftError('TOO_LARGE', message, { fields: { limitBytes: most, bytes: size } });
+}
+
+/** Throws BAD_REQUEST if `readQuorum` or `maxStalenessMs` is not a positive integer, at any level. */
+export function checkReadNumbers({ readQuorum, maxStalenessMs }: ReadOptions): void {
+  if (readQuorum !== undefined && (!Number.isSafeInteger(readQuorum) || readQuorum < 1)) {
+    throw new RingraftError('BAD_REQUEST', `a read quorum is a number of replicas from 1, not ${readQuorum}`);
+  }
+  if (maxStalenessMs !== undefined && (!Number.isSafeInteger(maxStalenessMs) || maxStalenessMs < 1)) {
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `a staleness is a whole number of milliseconds from 1, not ${maxStalenessMs}`,
+    );
+  }
+}

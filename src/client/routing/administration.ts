@@ -1,0 +1,283 @@
+/** Admin requests to one node: status, metrics, leadership transfer, replica rebuild, backup and recovery. */
+
+import {
+  afterEffect,
+  type Clock,
+  isNodeId,
+  isRingraftError,
+  messageOf,
+  type NodeId,
+  pause,
+  RingraftError,
+  systemShardId,
+} from '../../base/index.js';
+import { ClusterHealth, isVoting, type SurveyedNode } from '../../protocol/health/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import { type Inbox, isNoResponders } from '../../protocol/transport/index.js';
+import {
+  type AdminAnswer,
+  type AdminRequest,
+  adminSubject,
+  type BackupAnswer,
+  type BackupRequest,
+  decodeCopyPiece,
+  type InspectedSource,
+  type ListedLeases,
+  type ManagerAnswer,
+  type ManagerRequest,
+  type Mirroring,
+  type NodeComparisons,
+  type NodeStatus,
+  type NodeTraffic,
+  type RecoveryAnswer,
+  type RecoveryRequest,
+  type ScanSnapshotAnswer,
+  type ScanSnapshotRequest,
+  type ShardStatus,
+} from '../../protocol/wire/index.js';
+import { ManagerCall } from './manager-call.js';
+import { type MapSource, parseAnswer } from './map-source.js';
+
+const pollMs = 25;
+/** Timeout of one leadership transfer request, and the interval at which the request is repeated. */
+const transferAttemptMs = 1000;
+
+const asNodeId = (text: string): NodeId => {
+  if (!isNodeId(text)) throw new RingraftError('BAD_REQUEST', `not a node id: ${JSON.stringify(text)}`);
+  return text;
+};
+
+export class Administration {
+  private orders = 0;
+
+  /** @internal */
+  constructor(
+    private readonly cluster: string,
+    private readonly inbox: Inbox,
+    private readonly clock: Clock,
+    private readonly maps: MapSource,
+    /** 8 random bytes as a latin1 string. */
+    private readonly clientId: string,
+  ) {}
+
+  async nodeStatus(nodeId: string, timeoutMs: number, shardId?: number): Promise<NodeStatus> {
+    const request: AdminRequest = { op: 'status', withVoters: true, ...(shardId !== undefined && { shardId }) };
+    const answer = await this.ask(asNodeId(nodeId), request, timeoutMs);
+    if ('status' in answer) return answer.status;
+    throw unexpected(nodeId);
+  }
+
+  async comparisons(
+    nodeId: string,
+    timeoutMs: number,
+    order: readonly number[],
+    leaderlessOrder: readonly number[],
+  ): Promise<NodeComparisons> {
+    const request: AdminRequest = {
+      op: 'comparisons',
+      ...(order.length === 0 ? {} : { order }),
+      ...(leaderlessOrder.length === 0 ? {} : { leaderlessOrder }),
+    };
+    const answer = await this.ask(asNodeId(nodeId), request, timeoutMs);
+    if ('comparisons' in answer) return answer;
+    throw unexpected(nodeId);
+  }
+
+  async leases(nodeId: string, timeoutMs: number, bucket: number): Promise<ListedLeases> {
+    const pages: ListedLeases[] = [];
+    for (;;) {
+      const after = pages.at(-1)?.last;
+      const answer = await this.ask(asNodeId(nodeId), { op: 'leases', bucket, ...(after && { after }) }, timeoutMs);
+      if (!('leases' in answer)) throw unexpected(nodeId);
+      pages.push(answer);
+      if (answer.last === undefined) return { leases: pages.flatMap(({ leases }) => leases), more: answer.more };
+    }
+  }
+
+  async inspectSource(nodeId: string, { from, bucket }: Mirroring, timeoutMs: number): Promise<InspectedSource> {
+    const answer = await this.ask(asNodeId(nodeId), { op: 'inspectSource', from, bucket }, timeoutMs);
+    if ('source' in answer) return answer;
+    throw unexpected(nodeId);
+  }
+
+  async metrics(nodeId: string, timeoutMs: number): Promise<string> {
+    const answer = await this.ask(asNodeId(nodeId), { op: 'metrics' }, timeoutMs);
+    if ('metrics' in answer) return answer.metrics;
+    throw unexpected(nodeId);
+  }
+
+  async traffic(nodeId: string, timeoutMs: number): Promise<NodeTraffic> {
+    const answer = await this.ask(asNodeId(nodeId), { op: 'traffic' }, timeoutMs);
+    if ('traffic' in answer) return answer.traffic;
+    throw unexpected(nodeId);
+  }
+
+  async mapEpoch(nodeId: string, timeoutMs: number): Promise<number> {
+    const answer = await this.ask(asNodeId(nodeId), { op: 'map' }, timeoutMs);
+    if ('map' in answer) return answer.map.epoch;
+    throw unexpected(nodeId);
+  }
+
+  async backup(nodeId: string, request: BackupRequest, timeoutMs: number): Promise<BackupAnswer> {
+    const message = await this.send(asNodeId(nodeId), request, timeoutMs);
+    return decodeCopyPiece(message.payload) ?? parseAnswer<BackupAnswer>(message);
+  }
+
+  async scanSnapshot(nodeId: string, request: ScanSnapshotRequest, timeoutMs: number): Promise<ScanSnapshotAnswer> {
+    return parseAnswer<ScanSnapshotAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
+  }
+
+  async recovery(nodeId: string, request: RecoveryRequest, timeoutMs: number): Promise<RecoveryAnswer> {
+    return parseAnswer<RecoveryAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
+  }
+
+  private async ask(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<AdminAnswer> {
+    return parseAnswer<AdminAnswer>(await this.send(nodeId, request, timeoutMs));
+  }
+
+  private async send(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<BusMessage> {
+    const payload = Buffer.from(JSON.stringify(request));
+    const isOrder = request.op === 'rebuildReplica' || request.op === 'transferLeader';
+    const subject = this.inbox.route(adminSubject(this.cluster, nodeId));
+    try {
+      return await this.inbox.requestInParts(subject, payload, timeoutMs, isOrder);
+    } catch (error) {
+      if (!isNoResponders(error)) throw error;
+      const message = `node ${nodeId} of cluster ${this.cluster} is not there: nobody listens on ${subject}`;
+      throw new RingraftError('UNREACHABLE', message, { cause: error, fields: { subject, nodeId } });
+    }
+  }
+
+  /** See `RingraftClient.manage`. */
+  manage(request: ManagerRequest, timeoutMs: number): Promise<ManagerAnswer> {
+    const { cluster, inbox, clock } = this;
+    const newOrderId = (): string => `${Buffer.from(this.clientId, 'latin1').toString('hex')}-${++this.orders}`;
+    return new ManagerCall({ cluster, inbox, clock, newOrderId }, request).run(timeoutMs);
+  }
+
+  /**
+   * Tells the node to discard its replica of the shard and start a new one. Resolves once the rebuild has started.
+   * Rejects with NO_QUORUM if the other caught-up replicas are not a majority, and with WRONG_SHARD if there is no such shard or
+   * replica.
+   */
+  async rebuildReplica(shard: number, node: string, timeoutMs: number): Promise<void> {
+    const nodeId = asNodeId(node);
+    const { map } = await this.maps.fetch(timeoutMs);
+    const found = map.shards.find(({ id }) => id === shard);
+    if (found === undefined) throw new RingraftError('WRONG_SHARD', `cluster ${this.cluster} has no shard ${shard}`);
+    const { replicas } = found;
+    if (!replicas.some((replica) => replica.nodeId === nodeId)) {
+      throw new RingraftError('WRONG_SHARD', `node ${nodeId} holds no replica of shard ${shard}`);
+    }
+    const nodes = await Promise.all(replicas.map((replica) => this.surveyed(replica.nodeId, shard, timeoutMs)));
+    const { excluded = [] } = new ClusterHealth({ ...map, shards: [found] }, nodes).shards[0] ?? {};
+    // A voter counts during an election too: the rebuild then waits for the new leader.
+    const unfit = excluded.filter(({ reason }) => reason.type !== 'leaderUnknown').map(({ node }) => node);
+    const isVoter = ({ status }: SurveyedNode): boolean =>
+      status?.shards.some((replica) => replica.shardId === shard && isVoting(replica)) === true;
+    const votes = nodes.filter((other) => other.id !== nodeId && isVoter(other) && !unfit.includes(other.id)).length;
+    if (2 * votes <= replicas.length) {
+      const message = `without node ${nodeId} shard ${shard} has ${votes} caught-up voting replicas of ${replicas.length}: no majority to rebuild it from`;
+      throw new RingraftError('NO_QUORUM', message);
+    }
+    await this.ask(nodeId, { op: 'rebuildReplica', shardId: shard }, timeoutMs);
+  }
+
+  private async surveyed(id: NodeId, shard: number, timeoutMs: number): Promise<SurveyedNode> {
+    try {
+      return { id, state: 'up', status: await this.nodeStatus(id, timeoutMs, shard) };
+    } catch (error) {
+      if (isRingraftError(error, 'UNREACHABLE')) return { id, state: 'down', status: undefined };
+      if (isRingraftError(error, 'TIMEOUT')) return { id, state: 'silent', status: undefined };
+      throw error;
+    }
+  }
+
+  /**
+   * Resolves once `toNode` leads the shard. After the timeout it rejects with TIMEOUT (`happened: 'unknown'`) if the
+   * transfer may have started, and otherwise with what prevented it: BUSY or NO_LEADER.
+   */
+  async transferLeader(shard: number, toNode: string, timeoutMs: number): Promise<void> {
+    const target = asNodeId(toNode);
+    const deadlineMs = this.clock.nowMs() + timeoutMs;
+    let begun = false;
+    let isUncertain = false;
+    let askMs = 0;
+    let refusal: RingraftError | undefined;
+    for (;;) {
+      const leftMs = deadlineMs - this.clock.nowMs();
+      if (leftMs <= 0)
+        throw begun || isUncertain ? notYet(target, shard, timeoutMs) : notBegun(shard, timeoutMs, refusal);
+      try {
+        const replica = await this.replicaOn(target, shard, leftMs);
+        if (replica?.role === 'leader') return;
+        if (!begun || this.clock.nowMs() >= askMs) {
+          refusal = await this.beginTransfer(shard, target, replica, leftMs);
+          isUncertain ||= refusal?.happened === 'unknown';
+          begun ||= refusal === undefined;
+          // Request it again later: the transfer may be aborted, or the target may have handed leadership back between
+          // two polls.
+          askMs = this.clock.nowMs() + transferAttemptMs;
+        }
+      } catch (error) {
+        // The deadline passed during a request. The earlier results give a more useful error than this timeout.
+        const isLate = isRingraftError(error, 'TIMEOUT') && (begun || refusal !== undefined);
+        if (!isLate) throw begun || isUncertain ? afterEffect(error, 'the transfer was requested') : error;
+      }
+      await pause(this.clock, pollMs);
+    }
+  }
+
+  private async replicaOn(nodeId: NodeId, shard: number, timeoutMs: number): Promise<ShardStatus | undefined> {
+    const { shards } = await this.nodeStatus(nodeId, timeoutMs, shard);
+    return shards.find(({ shardId }) => shardId === shard);
+  }
+
+  /** Returns undefined if the shard's leader accepted the request, and otherwise the transient error. */
+  private async beginTransfer(
+    shard: number,
+    target: NodeId,
+    replica: ShardStatus | undefined,
+    timeoutMs: number,
+  ): Promise<RingraftError | undefined> {
+    try {
+      const leader = shard === systemShardId ? replica?.leaderNode : await this.leaderOf(shard, timeoutMs);
+      if (shard === systemShardId && replica === undefined) {
+        throw new RingraftError('BAD_REQUEST', `node ${target} holds no replica of the system shard`);
+      }
+      if (leader === null || leader === undefined) return new RingraftError('NO_LEADER', 'no leader is known');
+      const request = { op: 'transferLeader', shardId: shard, to: target } as const;
+      await this.ask(leader, request, Math.min(timeoutMs, transferAttemptMs));
+      return undefined;
+    } catch (error) {
+      const isPassing = ['NOT_LEADER', 'NO_LEADER', 'BUSY', 'UNREACHABLE', 'TIMEOUT'] as const;
+      if (isRingraftError(error) && isPassing.some((code) => isRingraftError(error, code))) return error;
+      throw error;
+    }
+  }
+
+  /**
+   * The leader of a data shard; null if the responding node knows of none. The system shard is not supported, because
+   * the map response omits its leader.
+   */
+  private async leaderOf(shard: number, timeoutMs: number): Promise<NodeId | null | undefined> {
+    const { map, leaders } = await this.maps.fetch(timeoutMs);
+    const at = map.shards.findIndex(({ id }) => id === shard);
+    if (at < 0) throw new RingraftError('WRONG_SHARD', `cluster ${this.cluster} has no shard ${shard}`);
+    return leaders[at];
+  }
+}
+
+const notYet = (target: NodeId, shard: number, timeoutMs: number): RingraftError =>
+  new RingraftError('TIMEOUT', `node ${target} does not lead shard ${shard} after ${timeoutMs} ms`, {
+    happened: 'unknown',
+  });
+
+function notBegun(shard: number, timeoutMs: number, refusal: unknown): RingraftError {
+  if (isRingraftError(refusal, 'BUSY')) return refusal;
+  const message = `no leader of shard ${shard} took the request within ${timeoutMs} ms: ${messageOf(refusal)}`;
+  return new RingraftError('NO_LEADER', message, { cause: refusal });
+}
+
+const unexpected = (nodeId: string): RingraftError =>
+  new RingraftError('BAD_REQUEST', `node ${nodeId} gave an answer of another kind than asked for`);

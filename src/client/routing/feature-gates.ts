@@ -1,0 +1,114 @@
+/**
+ * Feature gates of the direct client for a rolling upgrade. While the feature level is too low for history, no bucket
+ * keeps versions, so a purge becomes a delete and a history read is refused. Leases, edits and `keepTtl` are also
+ * refused below their levels.
+ */
+import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../base/index.js';
+import { type ClusterMap, levelOf, type Operation, OperationKind } from '../../protocol/wire/index.js';
+import type { Method, ReadOptions, WriteOptions } from '../core/index.js';
+import { noOptions } from '../core/index.js';
+import type { MapSource } from './map-source.js';
+import type { RoutingTable } from './routing-table.js';
+import type { Submit } from './transactions/steps.js';
+
+/**
+ * Maximum wait for the feature level to rise. A new cluster reaches its level shortly after it accepts writes. A
+ * rolling upgrade may take indefinitely long, so a client does not wait again after one wait has failed.
+ */
+const maxWaitMs = 3000;
+const lookEveryMs = 100;
+
+export type LevelParts = { readonly clock: Clock; readonly maps: MapSource; readonly routes: RoutingTable };
+
+type GivenOptions = (ReadOptions & WriteOptions) | null;
+
+const isAboutVersions = (kind: OperationKind, options: GivenOptions): boolean =>
+  kind === OperationKind.History || options?.revision !== undefined || options?.purge === true;
+
+const isAboutLeases = (kind: OperationKind, options: GivenOptions): boolean =>
+  kind >= OperationKind.GrantLease || options?.lease !== undefined;
+
+/** The feature that the operation needs, if any. The options are not validated yet. */
+function neededFeature(kind: OperationKind, options: GivenOptions): Feature | undefined {
+  if (kind === OperationKind.Edit) return 'edits';
+  if (options?.keepTtl === true) return 'keptTtls';
+  if (isAboutLeases(kind, options)) return 'leases';
+  return isAboutVersions(kind, options) ? 'history' : undefined;
+}
+
+/** Whether the operation needs a higher feature level than this map has. A newer map may have it. */
+export function wantsNewerMap(map: ClusterMap, kind: OperationKind, options: GivenOptions): boolean {
+  const level = levelOf(map);
+  if (supports(level, 'edits')) return false;
+  const needed = neededFeature(kind, options);
+  return needed !== undefined && !supports(level, needed);
+}
+
+/** `what` completes the phrase "is needed ...", for example "for leases". */
+export function lacksLevel(what: string, needed: Feature, level: number): RingraftError {
+  const message = `feature level ${levelFor(needed)} is needed ${what}; the cluster has ${level} until all its nodes are updated`;
+  return new RingraftError('CONFIG', message);
+}
+
+export class LevelWait {
+  private wasInVain = false;
+
+  constructor(private readonly parts: LevelParts) {}
+
+  /**
+   * Wraps `submit` for a caller that knows that all nodes have the feature, although the cached map may not show it
+   * yet.
+   */
+  onceKnown(wanted: Feature, submit: Submit): Submit {
+    return async (operation, timeoutMs) => {
+      if (!supports(levelOf(this.parts.routes.map), wanted)) await this.until(wanted, timeoutMs);
+      return submit(operation, timeoutMs);
+    };
+  }
+
+  /** Waits for the feature level that the operations need, since the cached map may predate it. */
+  async untilAllKnow(
+    asked: Iterable<{ readonly method: Pick<Method<unknown>, 'kind'>; readonly options?: GivenOptions | undefined }>,
+    timeoutMs: number,
+  ): Promise<void> {
+    if (supports(levelOf(this.parts.routes.map), 'edits')) return;
+    let needed: Feature | undefined;
+    for (const { method, options = noOptions } of asked) {
+      const feature = neededFeature(method.kind, options);
+      if (feature !== undefined && (needed === undefined || !supports(levelFor(needed), feature))) needed = feature;
+    }
+    if (needed !== undefined) await this.until(needed, timeoutMs);
+  }
+
+  /** Resolves once the cluster supports the feature, or the wait has timed out. The caller must check which. */
+  async until(wanted: Feature, timeoutMs: number): Promise<void> {
+    const { clock, maps, routes } = this.parts;
+    const deadlineMs = clock.nowMs() + (this.wasInVain ? 0 : Math.min(timeoutMs / 2, maxWaitMs));
+    while (!supports(levelOf(routes.map), wanted)) {
+      await maps.fetch(timeoutMs);
+      if (supports(levelOf(routes.map), wanted)) return;
+      if (clock.nowMs() >= deadlineMs) {
+        this.wasInVain = true;
+        return;
+      }
+      await pause(clock, lookEveryMs);
+    }
+  }
+}
+
+/**
+ * Downgrades a purge to a delete if necessary. Throws CONFIG for an operation that an older node would misinterpret.
+ */
+export function prepareForLevel(operation: Operation, map: ClusterMap): void {
+  const level = levelOf(map);
+  if (operation.kind === OperationKind.Edit && !supports(level, 'edits')) {
+    throw lacksLevel('to change several members or fields in one write', 'edits', level);
+  }
+  if (operation.keepsTtl === true && !supports(level, 'keptTtls')) throw lacksLevel('for keepTtl', 'keptTtls', level);
+  if (supports(level, 'leases')) return;
+  if (operation.kind >= OperationKind.GrantLease || operation.lease !== undefined)
+    throw lacksLevel('for leases', 'leases', level);
+  if (supports(level, 'history')) return;
+  if (operation.kind === OperationKind.Purge) operation.kind = OperationKind.Delete;
+  if (operation.kind === OperationKind.History) throw lacksLevel('to read versions of a value', 'history', level);
+}

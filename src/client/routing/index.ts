@@ -1,0 +1,15 @@
+/** Routes operations to the nodes that hold their keys. Both the direct client and a node's APIs are built on it. */
+export { connectClient } from './connect.js';
+export {
+  type CopyStep,
+  orderedCallsOf,
+  orderedWriteOperation,
+  placedTrimOperation,
+  type ReplayedVersion,
+  type Trim,
+} from './ordered-calls.js';
+export { pagedWritesOf } from './paged-writes.js';
+export { snapshotsOf } from './snapshots.js';
+export { type StampedCalls, stampedCallsOf } from './stamped-calls.js';
+export { type Submit } from './transactions/steps.js';
+export { isUnlookedFor } from './unique/writes.js';

@@ -1,0 +1,146 @@
+/**
+ * One request to the manager, with its retries.
+ *
+ * Invariants:
+ * 1. An attempt stays open when the next one is sent, so the late response of a slow manager counts.
+ * 2. All attempts of an admin command on a bucket have the same id. A manager that finds the id in its history repeats
+ *    the first response.
+ * 3. An admin command is reported as not having happened only if every attempt was refused.
+ */
+import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
+import { type Inbox, isNoResponders } from '../../protocol/transport/index.js';
+import { type ManagerAnswer, type ManagerRequest, managerSubject, takesOrderId } from '../../protocol/wire/index.js';
+import { parseAnswer } from './map-source.js';
+
+/** Time without a response after which the request is repeated. */
+const silenceMs = 2000;
+/** Pause before a request that found no manager is repeated. */
+const pauseMs = 100;
+const maxAttemptMs = 60_000;
+
+export type ManagerCallParts = {
+  readonly cluster: string;
+  readonly inbox: Inbox;
+  readonly clock: Clock;
+  readonly newOrderId: () => string;
+};
+
+type Outcome = { readonly answer: ManagerAnswer } | { readonly error: unknown; readonly hadOrderId: boolean };
+
+const isQuestion = ({ op }: ManagerRequest): boolean => op === 'view' || op === 'map' || op === 'history';
+
+const isWithoutManager = (error: RingraftError): boolean =>
+  isNoResponders(error) || error.code === 'NOT_LEADER' || error.code === 'NO_LEADER';
+
+/** Managers of releases 0.1 and 0.2 reject the field `orderId` without running the command. */
+const isAboutOrderId = ({ code, message }: RingraftError): boolean =>
+  code === 'BAD_REQUEST' && message.endsWith('takes no field "orderId"');
+
+export class ManagerCall {
+  private orderId: string | undefined;
+  private readonly outcomes: Outcome[] = [];
+  private onOutcome: () => void = () => {};
+  /** The number of attempts whose outcome has not been processed yet. */
+  private open = 0;
+  /** Whether an attempt has ended with an unknown outcome. */
+  private isUncertain = false;
+  /** The manager's refusal, held back while other attempts are open: one of them may have succeeded and caused it. */
+  private refusal: RingraftError | undefined;
+  private dueMs = 0;
+
+  constructor(
+    private readonly parts: ManagerCallParts,
+    private readonly request: ManagerRequest,
+  ) {
+    this.orderId = takesOrderId(request.op) ? parts.newOrderId() : undefined;
+  }
+
+  async run(timeoutMs: number): Promise<ManagerAnswer> {
+    const { clock } = this.parts;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    for (;;) {
+      const outcome = this.outcomes.shift();
+      if (outcome !== undefined) {
+        this.open--;
+        if ('answer' in outcome) return outcome.answer;
+        this.noteError(outcome.error, outcome.hadOrderId);
+        continue;
+      }
+      const nowMs = clock.nowMs();
+      const isDue = nowMs >= Math.min(this.dueMs, deadlineMs);
+      if (this.refusal !== undefined && (isDue || this.open === 0)) throw this.asOutcome(this.refusal);
+      if (nowMs >= deadlineMs) throw this.errorOfDeadline(timeoutMs);
+      if (isDue) this.send(deadlineMs - nowMs);
+      await this.nextOutcome(Math.min(this.dueMs, deadlineMs) - nowMs);
+    }
+  }
+
+  private send(leftMs: number): void {
+    const { cluster, inbox, clock } = this.parts;
+    const { request, orderId } = this;
+    const payload = Buffer.from(JSON.stringify({ orderId, ...request }));
+    const note = (outcome: Outcome): void => {
+      this.outcomes.push(outcome);
+      this.onOutcome();
+    };
+    this.open++;
+    this.dueMs = clock.nowMs() + silenceMs;
+    inbox
+      .request(inbox.route(managerSubject(cluster)), payload, Math.min(leftMs, maxAttemptMs), !isQuestion(request))
+      .then((message) => parseAnswer<ManagerAnswer>(message))
+      .then(
+        (answer) => note({ answer }),
+        (error: unknown) => note({ error, hadOrderId: orderId !== undefined }),
+      );
+  }
+
+  private nextOutcome(maxMs: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = this.parts.clock.after(maxMs, resolve);
+      this.onOutcome = () => {
+        timer.cancel();
+        resolve();
+      };
+    });
+  }
+
+  private noteError(error: unknown, hadOrderId: boolean): void {
+    if (!isRingraftError(error)) throw error;
+    const nowMs = this.parts.clock.nowMs();
+    if (hadOrderId && isAboutOrderId(error)) {
+      if (this.orderId !== undefined) this.dueMs = nowMs;
+      this.orderId = undefined;
+      return;
+    }
+    const isUncertain = error.happened === 'unknown' || error.code === 'TIMEOUT';
+    this.isUncertain ||= isUncertain;
+    if (isUncertain || isWithoutManager(error)) this.dueMs = Math.min(this.dueMs, nowMs + pauseMs);
+    else if (isQuestion(this.request)) throw error;
+    else {
+      this.refusal ??= error;
+      // Wait for the open attempts: their responses may be as far apart as the attempts were.
+      this.dueMs = nowMs + 2 * silenceMs;
+    }
+  }
+
+  private get mayHaveHappened(): boolean {
+    return !isQuestion(this.request) && (this.isUncertain || this.open > 0);
+  }
+
+  private asOutcome(refusal: RingraftError): RingraftError {
+    if (!this.mayHaveHappened) return refusal;
+    return new RingraftError(refusal.code, refusal.message, { happened: 'unknown', cause: refusal });
+  }
+
+  private errorOfDeadline(timeoutMs: number): RingraftError {
+    const { cluster } = this.parts;
+    if (!this.mayHaveHappened) {
+      return new RingraftError(
+        'NO_LEADER',
+        `cluster ${cluster} has no manager at the moment: nobody leads its system shard; \`kvctl status\` shows which nodes are missing`,
+      );
+    }
+    const message = `the manager of cluster ${cluster} did not answer within ${timeoutMs} ms`;
+    return new RingraftError('TIMEOUT', message, { happened: 'unknown' });
+  }
+}

@@ -1,0 +1,154 @@
+/** Fetches the cluster map. Concurrent callers share one request. */
+import {
+  Backoff,
+  type Clock,
+  type ErrorCode,
+  emptyBytes,
+  errorCodes,
+  isRingraftError,
+  pause,
+  RingraftError,
+} from '../../base/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import { type Inbox, isNoResponders, missingPartsWords, streamWords } from '../../protocol/transport/index.js';
+import { type ClusterMapAnswer, type ErrorBody, mapSubject } from '../../protocol/wire/index.js';
+
+/** The first timeout is short because NATS delivers the request to one node of many, which may be unreachable. */
+const attemptTimeout = new Backoff(250, 1000);
+const pauseMs = 100;
+/**
+ * After a timeout, the request is resent at this interval: on the minority side of a partition few copies reach a node.
+ */
+const copyIntervalMs = 80;
+/** "No responders" is final only the second time, because a NATS server learns of remote subscriptions with a delay. */
+const noResponderAttempts = 2;
+
+export class MapSource {
+  private inFlight: Promise<ClusterMapAnswer> | undefined;
+  /**
+   * Whether a caller waits for the request in flight. Background requests send no copies, which would burden busy
+   * nodes.
+   */
+  private isAwaited = false;
+  private fetchedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    private readonly cluster: string,
+    private readonly inbox: Inbox,
+    private readonly clock: Clock,
+    private readonly onAnswer: (answer: ClusterMapAnswer) => void,
+    /** See `ServingCluster.select`. */
+    private readonly select?: (answer: ClusterMapAnswer, leftMs: number) => Promise<ClusterMapAnswer>,
+  ) {}
+
+  /** Time since the last response. */
+  ageMs(): number {
+    return this.clock.nowMs() - this.fetchedAtMs;
+  }
+
+  /** Rejects with UNREACHABLE if no node responds, with TIMEOUT, or with the error that a node returned. */
+  fetch(timeoutMs: number, isInBackground = false): Promise<ClusterMapAnswer> {
+    this.isAwaited ||= !isInBackground;
+    if (this.inFlight !== undefined) return this.join(this.inFlight, timeoutMs);
+    this.inFlight = this.ask(timeoutMs).finally(() => {
+      this.inFlight = undefined;
+      this.isAwaited = false;
+    });
+    return this.inFlight;
+  }
+
+  /** Waits for another caller's request, but no longer than this caller's timeout. */
+  private join(inFlight: Promise<ClusterMapAnswer>, timeoutMs: number): Promise<ClusterMapAnswer> {
+    return new Promise((resolve, reject) => {
+      const timer = this.clock.after(timeoutMs, () => {
+        reject(new RingraftError('TIMEOUT', `no cluster map within ${Math.round(timeoutMs)} ms`));
+      });
+      inFlight.then(resolve, reject).finally(() => timer.cancel());
+    });
+  }
+
+  private async ask(timeoutMs: number): Promise<ClusterMapAnswer> {
+    const deadlineMs = this.clock.nowMs() + timeoutMs;
+    const subject = mapSubject(this.cluster);
+    // The JetStream stream that captured the request, if any. It is kept over all attempts, since the last one can time
+    // out before the stream acknowledges it.
+    let stream: unknown;
+    let isIncomplete = false;
+    for (let retries = 0, noResponders = 0; ; retries++) {
+      const leftMs = deadlineMs - this.clock.nowMs();
+      try {
+        const copies = this.isAwaited && retries > 0 ? copyIntervalMs : undefined;
+        const first = parseMapAnswer(
+          await this.inbox.request(
+            subject,
+            emptyBytes,
+            Math.min(attemptTimeout.delayMs(retries), leftMs),
+            false,
+            copies,
+            leftMs,
+          ),
+        );
+        const answer = (await this.select?.(first, deadlineMs - this.clock.nowMs())) ?? first;
+        this.fetchedAtMs = this.clock.nowMs();
+        this.onAnswer(answer);
+        return answer;
+      } catch (error) {
+        if (isNoResponders(error)) noResponders++;
+        if (isRingraftError(error)) stream ??= error.fields.stream;
+        isIncomplete ||= isRingraftError(error) && error.fields.isIncomplete === true;
+        const isOver = this.clock.nowMs() + pauseMs >= deadlineMs;
+        if (noResponders >= noResponderAttempts || isOver || !isWorthRepeating(error)) {
+          throw explain(error, this.cluster, timeoutMs, stream, isIncomplete);
+        }
+        await pause(this.clock, pauseMs);
+      }
+    }
+  }
+}
+
+const isWorthRepeating = (error: unknown): boolean =>
+  isNoResponders(error) ||
+  ['TIMEOUT', 'BUSY', 'NO_LEADER', 'NOT_LEADER'].some((code) => isRingraftError(error, code as ErrorCode));
+
+function explain(error: unknown, cluster: string, timeoutMs: number, stream: unknown, isIncomplete: boolean): unknown {
+  const subject = mapSubject(cluster);
+  const isSilence = isNoResponders(error) || (isRingraftError(error, 'TIMEOUT') && error.fields.subject === subject);
+  if (!isSilence) return error;
+  if (isIncomplete && !isNoResponders(error))
+    return new RingraftError('TIMEOUT', missingPartsWords(subject, timeoutMs), { cause: error, fields: { subject } });
+  const what = isNoResponders(error) ? 'nobody listens on' : `within ${Math.round(timeoutMs)} ms nobody answered on`;
+  const also = typeof stream === 'string' ? streamWords(stream, subject) : '';
+  const message = `no node of cluster ${cluster} is there: ${what} ${subject}${also}`;
+  return new RingraftError('UNREACHABLE', message, { cause: error, fields: { subject } });
+}
+
+/** Parses a JSON response. Throws the error that it contains, or BAD_REQUEST if it is not a JSON object. */
+export function parseAnswer<T extends object>({ subject, payload }: BusMessage): T {
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(payload.toString());
+  } catch (cause) {
+    throw new RingraftError('BAD_REQUEST', `the answer on ${subject} is not JSON`, { cause });
+  }
+  if (typeof parsed !== 'object' || parsed === null) {
+    throw new RingraftError('BAD_REQUEST', `the answer on ${subject} is not a JSON object`);
+  }
+  if ('error' in parsed) throw errorOfBody(parsed.error as Partial<ErrorBody>);
+  return parsed as T;
+}
+
+function errorOfBody({ code, message, happened }: Partial<ErrorBody>): RingraftError {
+  const isKnown = code !== undefined && errorCodes.includes(code);
+  return new RingraftError(isKnown ? code : 'BAD_REQUEST', message ?? `the node answered error ${String(code)}`, {
+    happened: happened === 'unknown' ? 'unknown' : 'no',
+  });
+}
+
+function parseMapAnswer(message: BusMessage): ClusterMapAnswer {
+  const answer = parseAnswer<Partial<ClusterMapAnswer>>(message);
+  const { map, leaders, hasStrays } = answer;
+  if (map === undefined || !Array.isArray(map.shards) || !Array.isArray(map.buckets) || !Array.isArray(leaders)) {
+    throw new RingraftError('BAD_REQUEST', 'the answer is not a cluster map');
+  }
+  return { map, leaders, ...(hasStrays === true && { hasStrays }) };
+}

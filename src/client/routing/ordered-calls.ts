@@ -1,0 +1,192 @@
+/**
+ * The operations of ordered buckets that treat markers as JetStream does. They serve the JetStream API and the copying of
+ * a JetStream bucket. All other operations reach an ordered bucket through the client's usual methods.
+ */
+import { assert, emptyBytes, storedKeyIn } from '../../base/index.js';
+import {
+  Branch,
+  ComparedPart,
+  ComparisonOperator,
+  ConditionKind,
+  type CopiedRange,
+  decodeVersions,
+  encodeCopiedRange,
+  encodeRestored,
+  encodeRevision,
+  encodeSkip,
+  type KeyName,
+  type MapBucket,
+  type Mark,
+  type Operation,
+  OperationKind,
+  StepKind,
+  type TransactionOperation,
+  TransactionStatus,
+  type Version,
+  type VersionPage,
+} from '../../protocol/wire/index.js';
+import type { Key, Settled, WriteOptions } from '../core/index.js';
+import { checkedRevision, errorOfOutcome, keyBytes, placedIn, readOperation, writeOperation } from '../core/index.js';
+import type { Batches, BatchOf } from './batches.js';
+import { answerIn, type Submit, stepOperation } from './transactions/steps.js';
+import { readVersionPage, type VersionPagesParts } from './version-pages.js';
+
+export type OrderedCallsParts = VersionPagesParts & { readonly batches: Batches; readonly submit: Submit };
+
+/** Unlike elsewhere, `ifRevision` also matches a marker, and 0 does not. */
+export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs' | 'timeoutMs'>;
+
+/** Drops the versions of a key whose revisions are below `below`. More than `maxCount` of them are a CONFLICT. */
+export type Trim = { readonly key: Key; readonly below: number; readonly maxCount?: number };
+
+export type ReplayedVersion = Version & {
+  readonly key: Key;
+  /** Milliseconds since 1970; 0: never. */
+  readonly expiresAtMs: number;
+};
+
+/** What a mirror writes in one transaction. */
+export type CopyStep = CopiedRange & {
+  /** In ascending order. */
+  readonly versions?: readonly ReplayedVersion[];
+  /** The number of versions that the source keeps of each key. */
+  readonly history?: number;
+  readonly trims?: readonly Trim[];
+};
+
+/** The key with a mirror's progress, in the shard of its bucket: the revision that it must have, and its next value. */
+export type ProgressWrite = KeyName & { readonly revision: number; readonly value: Buffer };
+
+function trimOperation({ id }: MapBucket, { key, below, maxCount }: Trim): Operation {
+  const value = maxCount === undefined ? emptyBytes : Buffer.of(Math.min(maxCount, 0xff));
+  return { ...writeOperation(OperationKind.Trim, id, key, value, {}), expectedRevision: below };
+}
+
+export const placedTrimOperation = (bucket: MapBucket, trim: Trim): Operation =>
+  placedIn(bucket, trimOperation(bucket, trim));
+
+/** See `OrderedCalls.write`. */
+export function orderedWriteOperation(
+  bucket: MapBucket,
+  key: Key,
+  what: Buffer | Mark,
+  options: OrderedWriteOptions,
+): Operation {
+  const operation =
+    typeof what === 'number'
+      ? writeOperation(OperationKind.Delete, bucket.id, key, Buffer.of(what), options)
+      : writeOperation(OperationKind.Put, bucket.id, key, what, options);
+  if (options.ifRevision !== undefined) operation.condition = ConditionKind.LastRevision;
+  return placedIn(bucket, operation);
+}
+
+/** The methods that take a `MapBucket` reject with NOT_FOUND if it was removed, even if another has its name now. */
+export class OrderedCalls {
+  constructor(private readonly parts: OrderedCallsParts) {}
+
+  /** The key's newest version, which may be a marker. The read is linearizable. */
+  async last(bucket: MapBucket, key: Key, timeoutMs = this.parts.timeoutMs): Promise<Version | undefined> {
+    const operation = readOperation(bucket.id, key, { consistency: 'linearizable' }, OperationKind.History);
+    operation.condition = ConditionKind.LastRevision;
+    const { found, value } = await this.parts.submit(placedIn(bucket, operation), timeoutMs);
+    return found ? decodeVersions(value).versions[0] : undefined;
+  }
+
+  /** The key's version with this revision, which may be a marker or have expired. The read is linearizable. */
+  async versionAt(
+    bucket: MapBucket,
+    key: Key,
+    revision: number,
+    timeoutMs = this.parts.timeoutMs,
+  ): Promise<Version | undefined> {
+    const operation = readOperation(bucket.id, key, { consistency: 'linearizable', revision }, OperationKind.History);
+    const { found, value } = await this.parts.submit(placedIn(bucket, operation), timeoutMs);
+    return found ? decodeVersions(value).versions.find((version) => version.revision === revision) : undefined;
+  }
+
+  /** Writes a value, or a marker whether or not the key exists. Returns the revision. */
+  async write(bucket: MapBucket, key: Key, what: Buffer | Mark, options: OrderedWriteOptions): Promise<number> {
+    const operation = orderedWriteOperation(bucket, key, what, options);
+    return (await this.parts.submit(operation, options.timeoutMs ?? this.parts.timeoutMs)).revision;
+  }
+
+  /** Returns the number of dropped versions for each key. */
+  trim(bucket: MapBucket, trims: readonly Trim[]): Promise<Settled<number>[]> {
+    const build = (at: number): Operation => trimOperation(bucket, trims[at] as Trim);
+    return this.parts.batches.runOn(bucket, trims.length, this.batchOf(build), ({ number }) => number);
+  }
+
+  /** Like `trim`, for one key. */
+  async trimKey(bucket: MapBucket, trim: Trim, timeoutMs = this.parts.timeoutMs): Promise<number> {
+    return (await this.parts.submit(placedTrimOperation(bucket, trim), timeoutMs)).number;
+  }
+
+  /**
+   * Writes versions with their own revisions and times, in ascending order, to a bucket whose newest revision is `after`.
+   * A version that does not directly follow its predecessor fails with CONFLICT, whose `revision` is the bucket's newest.
+   * That happens after a write of another client, and when a retry has changed the order.
+   */
+  replay(bucket: MapBucket, after: number, versions: readonly ReplayedVersion[]): Promise<Settled<void>[]> {
+    const build = (at: number): Operation => {
+      const { key, expiresAtMs, ...version } = versions[at] as ReplayedVersion;
+      const value = encodeRestored({ versions: [version], expiresAtMs });
+      const expectedRevision = checkedRevision(versions[at - 1]?.revision ?? after, 0);
+      return { ...writeOperation(OperationKind.Replay, bucket.id, key, value, {}), expectedRevision };
+    };
+    return this.parts.batches.runOn(bucket, versions.length, this.batchOf(build), () => {});
+  }
+
+  /** Like `replay`, for revisions without versions: the bucket's newest revision goes from `after` to `revision`. */
+  async skip(bucket: MapBucket, after: number, revision: number): Promise<void> {
+    // The key only routes the operation.
+    const operation = writeOperation(OperationKind.Replay, bucket.id, 'skip', encodeSkip(revision), {});
+    operation.expectedRevision = checkedRevision(after, 0);
+    await this.parts.submit(placedIn(bucket, operation), this.parts.timeoutMs);
+  }
+
+  /** See `readVersionPage`. */
+  versions(bucket: MapBucket, after: number, maxCount: number): Promise<VersionPage> {
+    return readVersionPage(this.parts, bucket, after, maxCount);
+  }
+
+  /**
+   * Writes to a mirror. Returns the new revision of its progress. Nothing is written if the progress has another revision
+   * (`superseded`), or the bucket's newest revision is not `step.after` (`outdated`).
+   */
+  async copy(bucket: MapBucket, step: CopyStep, progress: ProgressWrite): Promise<number | 'superseded' | 'outdated'> {
+    const { versions = [], trims = [], history = 0 } = step;
+    const { bucketId, key, revision, value } = progress;
+    const plain = { ttlMs: 0, place: 0, maxValueBytes: 0, maxVersions: 0 };
+    const copying = (kind: OperationKind, key: Key, value: Buffer): TransactionOperation => ({
+      ...{ ...plain, kind, value, maxVersions: history },
+      ...{ bucketId: bucket.id, key: storedKeyIn(bucket, keyBytes(key)) },
+    });
+    const thenDo = [
+      { ...plain, kind: OperationKind.Put, bucketId, key, value },
+      ...versions.map(({ key, expiresAtMs, ...version }) =>
+        copying(OperationKind.Replay, key, encodeRestored({ versions: [version], expiresAtMs })),
+      ),
+      ...trims.map(({ key, below }) => copying(OperationKind.Trim, key, encodeRevision(below))),
+      copying(OperationKind.Restore, 'range', encodeCopiedRange(step)),
+    ];
+    const comparison = { part: ComparedPart.Revision, operator: ComparisonOperator.Equal, value: emptyBytes };
+    const asked = { kind: StepKind.Transact, comparisons: [{ ...comparison, bucketId, key, revision }], thenDo };
+    const answer = answerIn(await this.parts.submit(stepOperation(progress, asked), this.parts.timeoutMs));
+    if (answer.status === TransactionStatus.Outdated) return 'outdated';
+    const [outcome] = answer.outcomes;
+    if (answer.branch !== Branch.Then || outcome === undefined) return 'superseded';
+    if (answer.status === TransactionStatus.Impossible) throw errorOfOutcome(undefined, outcome);
+    return outcome.revision;
+  }
+
+  private batchOf(build: BatchOf['build']): BatchOf {
+    return { build, optionsAt: () => ({}) };
+  }
+}
+
+/** These calls are not part of the public type `RingraftClient`, which programs may implement. */
+export function orderedCallsOf(client: object): OrderedCalls {
+  const { ordered } = client as { readonly ordered?: OrderedCalls };
+  assert(ordered !== undefined, 'only a direct client has the calls of ordered buckets');
+  return ordered;
+}

@@ -1,0 +1,132 @@
+/** Takes, renews and releases the snapshots that scans read. */
+import {
+  assert,
+  Backoff,
+  type Clock,
+  isRingraftError,
+  type NodeId,
+  orderedPrefix,
+  pause,
+  type Random,
+  RingraftError,
+  randomId,
+  supports,
+} from '../../base/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import { levelOf, type MapBucket, nodesOfSnapshot, type ScanSnapshotNotice } from '../../protocol/wire/index.js';
+import { noticeTimeoutMs, OpenSnapshots } from '../core/index.js';
+import type { BucketNames } from './bucket-names.js';
+import { type LevelWait, lacksLevel } from './feature-gates.js';
+import type { RoutingTable } from './routing-table.js';
+import { type AskNode, SnapshotAttempt } from './snapshot-attempt.js';
+
+const backoff = new Backoff(10, 400);
+
+export type SnapshotsParts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly routes: RoutingTable;
+  readonly buckets: BucketNames;
+  readonly levels: LevelWait;
+  readonly ask: AskNode;
+  readonly onMapDoubted: () => void;
+};
+
+export type Snapshot = {
+  readonly id: string;
+  readonly nodes: readonly NodeId[];
+  /** Tells all nodes of the snapshot. Rejects with the first error, once all have responded or timed out. */
+  readonly tell: (notice: ScanSnapshotNotice) => Promise<void>;
+};
+
+export type SnapshotTimes = {
+  /** The time until the caller's deadline. */
+  readonly leftMs: () => number;
+  /** No further attempt begins after this time. */
+  readonly retryForMs: number;
+};
+
+export const noSnapshotOf = ({ name }: MapBucket): RingraftError =>
+  new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless: its writes have no order, so it has no snapshot`, {
+    fields: { option: 'snapshot' },
+  });
+
+export class Snapshots {
+  /** The snapshots that this client's own scans are reading. */
+  readonly open: OpenSnapshots;
+
+  constructor(private readonly parts: SnapshotsParts) {
+    this.open = new OpenSnapshots(parts.clock);
+  }
+
+  /** The caller must release the snapshot. */
+  async take(name: string, times: SnapshotTimes): Promise<Snapshot> {
+    const { buckets } = this.parts;
+    const bucket = await this.find(name);
+    return this.takeIn(bucket, times).catch((error: unknown) =>
+      buckets.again(bucket, error, (next) => this.takeIn(next, times)),
+    );
+  }
+
+  private async find(name: string): Promise<MapBucket> {
+    const { buckets } = this.parts;
+    // A refusal reaches no node, so no node would report that the name belongs to another bucket by now.
+    if (buckets.known(name)?.merging !== undefined) await buckets.renew();
+    return buckets.find(name);
+  }
+
+  async takeIn(bucket: MapBucket, { leftMs, retryForMs }: SnapshotTimes): Promise<Snapshot> {
+    const { clock, random, routes, buckets, levels, ask, onMapDoubted } = this.parts;
+    if (bucket.merging !== undefined) throw noSnapshotOf(bucket);
+    const untilMs = clock.nowMs() + retryForMs;
+    await levels.until('snapshotScans', Math.max(1, leftMs()));
+    const level = levelOf(routes.map);
+    if (!supports(level, 'snapshotScans')) throw lacksLevel('for a snapshot', 'snapshotScans', level);
+    const position = bucket.ringTag === undefined ? undefined : ringHash(orderedPrefix(bucket.ringTag));
+    for (let tries = 0; ; tries++) {
+      buckets.checkHistory(bucket);
+      const parts = { ask, map: routes.map, bucketId: bucket.id, position, leftMs };
+      try {
+        const id = await new SnapshotAttempt({ ...parts, random: randomId(random).toString('hex') }).run();
+        return this.snapshotOf(bucket, id, nodesOfSnapshot(id) as readonly NodeId[]);
+      } catch (error) {
+        if (!isRingraftError(error) || !error.mayRetry) throw error;
+        onMapDoubted();
+        const delayMs = backoff.equalJitterMs(random, tries);
+        if (error.code === 'DISK_FULL' || delayMs >= Math.min(untilMs - clock.nowMs(), leftMs())) {
+          throw new RingraftError(error.code, `no snapshot was taken: ${error.message}`, { cause: error });
+        }
+        await pause(clock, delayMs);
+      }
+    }
+  }
+
+  /** The snapshot with an id that a caller of the NATS API sent. The nodes check that it is one of this bucket. */
+  async named(name: string, id: string): Promise<Snapshot> {
+    const { routes, buckets } = this.parts;
+    const nodes = nodesOfSnapshot(id);
+    if (nodes === undefined) throw new RingraftError('BAD_REQUEST', 'the snapshot id is not one that a scan returned');
+    const areKnown = (): boolean => nodes.every((node) => routes.map.nodes.some((known) => known.id === node));
+    if (!areKnown()) await buckets.renew();
+    if (!areKnown()) throw new RingraftError('SNAPSHOT_LOST', 'a node of the snapshot is not in the cluster');
+    const bucket = await this.find(name);
+    if (bucket.merging !== undefined) throw noSnapshotOf(bucket);
+    return this.snapshotOf(bucket, id, nodes);
+  }
+
+  private snapshotOf({ id: bucket }: MapBucket, id: string, nodes: readonly NodeId[]): Snapshot {
+    const tell = async (step: ScanSnapshotNotice): Promise<void> => {
+      const request = { op: 'scanSnapshot', snapshot: id, bucket, step } as const;
+      const told = await Promise.allSettled(nodes.map((node) => this.parts.ask(node, request, noticeTimeoutMs)));
+      for (const one of told) if (one.status === 'rejected') throw one.reason;
+    };
+    return { id, nodes, tell };
+  }
+}
+
+/** These calls are not part of the public type `RingraftClient`, which programs may implement. */
+export function snapshotsOf(client: object): Snapshots {
+  const { snapshots } = client as { readonly snapshots?: Snapshots };
+  assert(snapshots !== undefined, 'only a direct client takes snapshots');
+  return snapshots;
+}

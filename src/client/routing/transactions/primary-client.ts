@@ -1,0 +1,37 @@
+/**
+ * Lock resolution for a shard leader that holds a transaction's locks: requests to the primary shard and to the other
+ * participants.
+ */
+
+import { Branch, type Decision, type KeyLock, OperationKind } from '../../../protocol/wire/index.js';
+import { readOperation } from '../../core/index.js';
+import type { Coordinator } from './coordinator.js';
+import type { Submit } from './steps.js';
+
+/** The timeout is short because an operation is waiting for the lock. */
+const askMs = 1000;
+
+export class PrimaryClient {
+  /** @internal */
+  constructor(
+    private readonly submit: Submit,
+    private readonly coordinator: Pick<Coordinator, 'finish' | 'settle'>,
+  ) {}
+
+  /** Reads the primary shard's decision for the attempt; `None` if it has not committed so far. */
+  async decisionFor({ home, attempt }: KeyLock): Promise<Branch> {
+    const question = readOperation(home.bucketId, home.key, { consistency: 'linearizable' }, OperationKind.Decision);
+    const { found, number } = await this.submit({ ...question, value: attempt }, askMs);
+    return found ? (number as Branch) : Branch.None;
+  }
+
+  /** Like `decisionFor`, but aborts an undecided attempt, so the result is final. */
+  async settle({ home, attempt }: KeyLock): Promise<Branch> {
+    return this.coordinator.settle(home, attempt, askMs);
+  }
+
+  /** Sends the decision to the other shards, and resolves once they have applied it. */
+  async finish({ home, attempt, keys, branch }: Decision & { readonly attempt: Buffer }): Promise<void> {
+    await this.coordinator.finish(home, attempt, keys, branch);
+  }
+}

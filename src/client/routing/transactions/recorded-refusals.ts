@@ -1,0 +1,47 @@
+/**
+ * Refusals that the coordinator detects and the primary shard records under the request id, so that a repeated request
+ * gets the same error. A refusal is encoded as the outcome of an impossible operation, with the error's message and
+ * fields as JSON in its value.
+ */
+import { RingraftError } from '../../../base/index.js';
+import {
+  codeNumber,
+  codeOf,
+  type OperationOutcome,
+  type TransactionAnswer,
+  TransactionStatus,
+} from '../../../protocol/wire/index.js';
+import type { KnownTransaction } from '../../core/index.js';
+import type { Scoped } from './recorded-scope.js';
+import type { Submit } from './steps.js';
+
+/** A branch that has a refusal is impossible: if the comparisons choose it, nothing is changed. */
+export type RefusableTransaction = KnownTransaction &
+  Scoped & {
+    readonly thenRefusals?: readonly OperationOutcome[];
+    readonly elseRefusals?: readonly OperationOutcome[];
+    /** Sends the step that commits the transaction, in place of the coordinator's own `submit`. */
+    readonly commit?: Submit | undefined;
+  };
+
+/** `place` is the position of the refused operation in its branch. */
+export const recordedRefusal = (place: number, { code, message, fields }: RingraftError): OperationOutcome => ({
+  place,
+  code: codeNumber(code),
+  found: false,
+  value: Buffer.from(JSON.stringify({ message, fields })),
+  revision: 0,
+  expiresAtMs: 0,
+});
+
+/**
+ * Throws the coordinator's refusal that the response records, if any. A shard's own refusal has an empty `value`, and
+ * is returned.
+ */
+export function unlessRefused(answer: TransactionAnswer): TransactionAnswer {
+  const [outcome] = answer.outcomes;
+  if (answer.status !== TransactionStatus.Impossible || outcome === undefined || outcome.value.length === 0)
+    return answer;
+  const { message, fields } = JSON.parse(outcome.value.toString()) as Pick<RingraftError, 'message' | 'fields'>;
+  throw new RingraftError(codeOf(outcome.code) ?? 'BAD_REQUEST', message, { fields });
+}

@@ -16,8 +16,14 @@ export {
 } from './accepted-options.js';
 export { batchResult, operationIn, valueIn } from './batch.js';
 export { CallDeadline } from './call-deadline.js';
-export { type KeyClient, type RingraftClient } from './client-interface.js';
-export { type Listed } from './live-list.js';
+export { abortedError } from './calls/aborts.js';
+export { Call, type Cancellable, type KeyAccess, type Turn } from './calls/call.js';
+export { Fifo } from './calls/fifo.js';
+export { CallScheduler } from './calls/scheduler.js';
+export type { KeyClient, RingraftClient } from './client-interface.js';
+export { type Abortable, abortSignal, type CallSink, CoreClient, immediateCalls, orderedCalls } from './core-client.js';
+export { KeyCall } from './key-call.js';
+export type { Listed } from './live-list.js';
 export { type ManyKeys, ManyMethods } from './many-methods.js';
 export { mergingOperation, notOrdered, onlyLeaderless } from './merging.js';
 export { type Method, methods } from './methods.js';
@@ -94,5 +100,7 @@ export {
   ttlMsIn,
   type WriteCondition,
 } from './transactions/request.js';
+export { TransactionCall } from './transactions/transaction-call.js';
 export * from './transactions/types.js';
+export type { Transport } from './transport.js';
 export * from './types.js';

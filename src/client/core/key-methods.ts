@@ -33,7 +33,7 @@ import type {
 
 const lookingUp: Method<LookUpResult> = { ...methods.get, convert: toLookUpResult };
 
-const asData = Object.fromEntries(
+export const asData = Object.fromEntries(
   Object.entries<Method<unknown>>(methods).map(([op, method]) => [
     op,
     { ...method, convert: (result) => batchResult(op as BatchOperation['op'], result) } satisfies Method<BatchResult>,

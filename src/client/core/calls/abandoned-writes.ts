@@ -1,0 +1,38 @@
+/** The keys on which a write was given up while it could still take effect. The next write of such a key needs a fence. */
+import { mapKey, warnOnce } from '../../../base/index.js';
+import { accessesOf, type Call } from './call.js';
+
+export const maxAbandonedKeys = 100_000;
+
+const writtenKeys = (call: Call): string[] =>
+  accessesOf(call)
+    .filter(({ isWrite }) => isWrite)
+    .map(({ bucket, key }) => `${bucket} ${mapKey(key)}`);
+
+export class AbandonedWrites {
+  /** The highest abandoned sequence of each key, oldest first. */
+  private readonly sequences = new Map<string, number>();
+
+  add(call: Call): void {
+    const { sequences } = this;
+    for (const key of writtenKeys(call)) {
+      const sequence = Math.max(sequences.get(key) ?? 0, call.sequence);
+      sequences.delete(key);
+      sequences.set(key, sequence);
+    }
+    if (sequences.size <= maxAbandonedKeys) return;
+    warnOnce(`writes of over ${maxAbandonedKeys} keys have an unknown outcome; the oldest are no longer fenced`);
+    for (const key of [...sequences.keys()].slice(0, maxAbandonedKeys / 10)) sequences.delete(key);
+  }
+
+  precedes(call: Call): boolean {
+    return this.sequences.size > 0 && writtenKeys(call).some((key) => this.sequences.has(key));
+  }
+
+  /** Notes that a call with `needsFence` has succeeded. */
+  onFenced(call: Call): void {
+    for (const key of writtenKeys(call)) {
+      if ((this.sequences.get(key) ?? 0) < call.sequence) this.sequences.delete(key);
+    }
+  }
+}

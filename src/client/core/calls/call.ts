@@ -1,0 +1,114 @@
+/**
+ * The state of one call from the moment it is made to its outcome. It is on the hot path, so it is one mutable object
+ * that the scheduler and the transport share.
+ */
+import type { Happened } from '../../../base/index.js';
+
+export const CallState = {
+  /** Waits for earlier calls on its keys. */
+  Queued: 0,
+  /** Has its turn on its keys, and waits for admission. */
+  Ready: 1,
+  /** The transport has it. */
+  Dispatched: 2,
+  Settled: 3,
+} as const;
+export type CallState = (typeof CallState)[keyof typeof CallState];
+
+export type KeyAccess = { readonly bucket: string; readonly key: Buffer; readonly isWrite: boolean };
+
+/** A transport's handle on a call. */
+export type Cancellable = {
+  /** Sends nothing more for the call, and frees what it holds. Does not settle it. Returns whether it may take effect. */
+  cancel(): Happened;
+};
+
+export type CallOwner = {
+  onSettled(call: Call, error: Error | undefined): void;
+  release(call: Call): void;
+  hasSuccessor(call: Call): boolean;
+};
+
+/** The calls of one `getMany`, `putMany`, `deleteMany` or `batch`. */
+export type BulkGroup = object;
+
+export abstract class Call {
+  state: CallState = CallState.Queued;
+  /** A random id of the client, below 2^48. It is 0 for a call without an order. */
+  writer = 0;
+  /** The call's number among those of its writer, from 1. */
+  sequence = 0;
+  /**
+   * The writer has given up an earlier write of a key that this call writes. Before this call takes effect, the
+   * transport must set a fence: the log then refuses the writer's lower sequences on those keys.
+   */
+  needsFence = false;
+  /** Infinity while a call of a bulk group has not been dispatched. */
+  deadlineMs = Number.POSITIVE_INFINITY;
+  /** The caller's W3C trace context. */
+  traceparent: string | undefined = undefined;
+  signal: AbortSignal | undefined = undefined;
+  bulk: BulkGroup | undefined = undefined;
+  /** Set by the transport before it sends anything. While it is unset, the transport must check `isSettled` after a wait. */
+  attempt: Cancellable | undefined = undefined;
+
+  // The remaining fields belong to the scheduler.
+  owner: CallOwner | undefined = undefined;
+  /** The queues of its keys, as `KeyQueues` records them. */
+  queues: unknown = undefined;
+  /** The position in the list of calls that wait, or in that of admitted calls. */
+  slot = -1;
+  admittedMs = 0;
+  /** The lane of `Admission` in which it occupies a slot. */
+  lane: unknown = undefined;
+
+  constructor(readonly timeoutMs: number) {}
+
+  /** Its one key, or its distinct keys. Calls of the two forms never share a batch. With an empty list it has no order. */
+  abstract get access(): KeyAccess | readonly KeyAccess[];
+  /** The approximate size of its request. */
+  abstract get bytes(): number;
+  protected abstract reject(error: Error): void;
+
+  /** Whether it bypasses admission, as a lease renewal does. */
+  get isUrgent(): boolean {
+    return false;
+  }
+
+  get isSettled(): boolean {
+    return this.state === CallState.Settled;
+  }
+
+  /** Whether a later call waits for this one. */
+  get hasSuccessor(): boolean {
+    return this.owner?.hasSuccessor(this) ?? false;
+  }
+
+  /** Lets later calls on its keys go ahead, for a call whose order is not promised. */
+  release(): void {
+    this.owner?.release(this);
+  }
+
+  /** Does nothing if the call is settled. A write that may still take effect must fail with `happened: 'unknown'`. */
+  fail(error: Error): void {
+    if (this.isSettled) return;
+    this.reject(error);
+    this.settle(error);
+  }
+
+  protected settle(error: Error | undefined): void {
+    this.attempt = undefined;
+    if (this.owner === undefined) this.state = CallState.Settled;
+    else this.owner.onSettled(this, error);
+  }
+}
+
+/** One call, or consecutive calls on one key that must take effect in this order. */
+export type Turn = Call | Call[];
+
+export const isList = (access: Call['access']): access is readonly KeyAccess[] => Array.isArray(access);
+
+export const accessesOf = ({ access }: Call): readonly KeyAccess[] => (isList(access) ? access : [access]);
+
+export const isReady = (turn: Turn): boolean =>
+  Array.isArray(turn) ? turn.some(isReady) : turn.state === CallState.Ready;

@@ -1,0 +1,211 @@
+/**
+ * Gives the calls on each key their turns, in the order in which they were made.
+ *
+ * Invariants:
+ * 1. On each key, either any number of reads have their turn, or one call or batch that writes.
+ * 2. A call joins the queues of all its keys at once. So all queues agree on the order, and there is no deadlock.
+ * 3. A key has a queue only while it has a call.
+ */
+import { type Call, CallState, isList, isReady, type KeyAccess, type Turn } from './call.js';
+import { Fifo } from './fifo.js';
+import { KeyTable } from './key-table.js';
+
+export const maxBatchCalls = 1000;
+const maxBatchBytes = 256 * 1024;
+
+class KeyQueue {
+  next: KeyQueue | undefined = undefined;
+  /** The number of calls that have their turn. */
+  active = 0;
+  /** The call or batch that has the key to itself, if `active` is not 0. */
+  exclusive: Turn | undefined = undefined;
+  /** May include settled calls. */
+  waiting: Fifo<Call> | undefined = undefined;
+  /** The turns of bulk calls, which may wait long for admission. */
+  bulkTurns: Turn[] | undefined = undefined;
+  /** A call that is not part of a bulk group has had to wait. */
+  isAwaited = false;
+
+  constructor(
+    readonly bucket: string,
+    readonly key: Buffer,
+    readonly hash: number,
+  ) {}
+
+  get head(): Call | undefined {
+    const { waiting } = this;
+    while (waiting?.peek()?.isSettled) waiting.shift();
+    return waiting?.peek();
+  }
+
+  permits(isWrite: boolean): boolean {
+    return this.active === 0 || (!isWrite && this.exclusive === undefined);
+  }
+
+  activate(exclusive: Turn | undefined): void {
+    if (this.active++ === 0 || exclusive !== undefined) this.exclusive = exclusive;
+  }
+}
+
+function queuesOf({ queues }: Call): readonly KeyQueue[] {
+  if (queues === undefined) return [];
+  return queues instanceof KeyQueue ? [queues] : (queues as KeyQueue[]);
+}
+
+export class KeyQueues {
+  private readonly table: KeyTable<KeyQueue>;
+  /** The queues in which a waiting call may now have its turn. */
+  private readonly changed: KeyQueue[] = [];
+
+  /** `onTurn` is called a second time, with `isAwaited`, if a single call starts to wait for a bulk call's turn. */
+  constructor(
+    seed: number,
+    private readonly onTurn: (turn: Turn, isAwaited: boolean) => void,
+  ) {
+    this.table = new KeyTable(seed);
+  }
+
+  /** The number of keys with calls. */
+  get size(): number {
+    return this.table.size;
+  }
+
+  add(call: Call): void {
+    const { access } = call;
+    if (isList(access)) {
+      const queues = access.map((each) => this.queueOf(each));
+      call.queues = queues;
+      for (const queue of queues) this.enqueue(queue, call);
+      if (this.activateOnAll(call, call)) this.onTurn(call, false);
+      return;
+    }
+    const queue = this.queueOf(access);
+    call.queues = queue;
+    if (queue.head !== undefined || !queue.permits(access.isWrite)) this.enqueue(queue, call);
+    else this.startAlone(queue, call, access.isWrite);
+  }
+
+  /** Takes a call out of its queues. One that has not had its turn must be settled before the next `advance`. */
+  remove(call: Call): void {
+    const wasActive = call.state !== CallState.Queued;
+    if (call.queues instanceof KeyQueue) this.leave(call.queues, wasActive);
+    else for (const queue of queuesOf(call)) this.leave(queue, wasActive);
+    call.queues = undefined;
+  }
+
+  hasSuccessor(call: Call): boolean {
+    return queuesOf(call).some((queue) => queue.head !== undefined);
+  }
+
+  /** Starts the turns that `remove` has made possible. */
+  advance(): void {
+    while (this.changed.length > 0) {
+      const queue = this.changed.pop() as KeyQueue;
+      let { head } = queue;
+      while (head !== undefined && this.start(queue, head)) head = queue.head;
+      if (head === undefined && queue.active === 0) this.table.remove(queue);
+    }
+  }
+
+  private queueOf({ bucket, key }: KeyAccess): KeyQueue {
+    const hash = this.table.hashOf(key);
+    let queue = this.table.find(bucket, key, hash);
+    if (queue === undefined) {
+      queue = new KeyQueue(bucket, key, hash);
+      this.table.add(queue);
+    }
+    return queue;
+  }
+
+  private enqueue(queue: KeyQueue, call: Call): void {
+    queue.waiting ??= new Fifo();
+    queue.waiting.push(call);
+    if (call.bulk !== undefined) return;
+    const { bulkTurns } = queue;
+    queue.isAwaited = true;
+    queue.bulkTurns = undefined;
+    if (bulkTurns !== undefined) for (const turn of bulkTurns) this.onTurn(turn, true);
+  }
+
+  private leave(queue: KeyQueue, wasActive: boolean): void {
+    if (wasActive && --queue.active > 0) return;
+    if (queue.waiting === undefined) this.table.remove(queue);
+    else this.changed.push(queue);
+  }
+
+  /** Returns false if the first waiting call must go on waiting. */
+  private start(queue: KeyQueue, head: Call): boolean {
+    const { access } = head;
+    if (isList(access)) return this.startTransactions(queue, head);
+    if (!queue.permits(access.isWrite)) return false;
+    const calls = this.takeSingleKeyCalls(queue);
+    if (calls.length === 1 || !calls.some((call) => (call.access as KeyAccess).isWrite)) {
+      for (const call of calls) this.startAlone(queue, call, access.isWrite);
+      return true;
+    }
+    for (const call of calls) {
+      call.state = CallState.Ready;
+      queue.activate(calls);
+    }
+    this.announce(queue, calls, head);
+    return true;
+  }
+
+  private takeSingleKeyCalls(queue: KeyQueue): Call[] {
+    const calls: Call[] = [];
+    let bytes = 0;
+    for (let call = queue.head; call !== undefined && calls.length < maxBatchCalls; call = queue.head) {
+      const { access } = call;
+      bytes += call.bytes;
+      if (isList(access) || !queue.permits(access.isWrite) || (bytes > maxBatchBytes && calls.length > 0)) break;
+      queue.waiting?.shift();
+      calls.push(call);
+    }
+    return calls;
+  }
+
+  private startAlone(queue: KeyQueue, call: Call, isWrite: boolean): void {
+    call.state = CallState.Ready;
+    queue.activate(isWrite ? call : undefined);
+    this.announce(queue, call, call);
+  }
+
+  private announce(queue: KeyQueue, turn: Turn, first: Call): void {
+    if (first.bulk !== undefined && !queue.isAwaited) {
+      queue.bulkTurns = queue.bulkTurns === undefined ? [turn] : [...queue.bulkTurns.filter(isReady), turn];
+    }
+    this.onTurn(turn, queue.isAwaited);
+  }
+
+  /** Consecutive multi-key calls that write this key form a batch, as far as their other keys permit. */
+  private startTransactions(queue: KeyQueue, head: Call): boolean {
+    const writesKey = (call: Call | undefined): call is Call =>
+      call !== undefined && isList(call.access) && call.access[queuesOf(call).indexOf(queue)]?.isWrite === true;
+    const batch = [head];
+    if (!this.activateOnAll(head, batch)) return false;
+    let { bytes } = head;
+    for (let call = writesKey(head) ? queue.head : undefined; writesKey(call); call = queue.head) {
+      bytes += call.bytes;
+      if (batch.length === maxBatchCalls || bytes > maxBatchBytes || !this.activateOnAll(call, batch)) break;
+      batch.push(call);
+    }
+    this.onTurn(batch.length === 1 ? head : batch, false);
+    return true;
+  }
+
+  /** Gives a multi-key call its turn, if it is next on all its keys. */
+  private activateOnAll(call: Call, turn: Turn): boolean {
+    const queues = queuesOf(call);
+    const isWrite = (at: number): boolean => ((call.access as readonly KeyAccess[])[at] as KeyAccess).isWrite;
+    const isNext = (queue: KeyQueue, at: number): boolean =>
+      queue.head === call && (queue.permits(isWrite(at)) || queue.exclusive === turn);
+    if (!queues.every(isNext)) return false;
+    call.state = CallState.Ready;
+    for (const [at, queue] of queues.entries()) {
+      queue.waiting?.shift();
+      queue.activate(isWrite(at) ? turn : undefined);
+      if (queue.head !== undefined) this.changed.push(queue);
+    }
+    return true;
+  }
+}

@@ -1,0 +1,72 @@
+/**
+ * A hash table of entries by bucket and key, with chaining. Every call adds and removes an entry. A `Map` would need a
+ * string for each key, and has the garbage collection cost that `NumberedTable` describes.
+ */
+export type KeyEntry<Self> = {
+  readonly bucket: string;
+  readonly key: Buffer;
+  readonly hash: number;
+  next: Self | undefined;
+};
+
+const minSlots = 1024;
+
+export class KeyTable<Entry extends KeyEntry<Entry>> {
+  size = 0;
+  private slots = new Array<Entry | undefined>(minSlots).fill(undefined);
+
+  /** A random `seed` keeps users' keys from colliding by design. */
+  constructor(private readonly seed: number) {}
+
+  /** FNV-1a, folded to a small integer. */
+  hashOf(key: Buffer): number {
+    let hash = this.seed | 0;
+    for (let at = 0; at < key.length; at++) hash = Math.imul(hash ^ (key[at] as number), 0x01000193);
+    return (hash ^ (hash >>> 15)) & 0x3fffffff;
+  }
+
+  find(bucket: string, key: Buffer, hash: number): Entry | undefined {
+    let entry = this.slots[hash & (this.slots.length - 1)];
+    while (entry !== undefined && !(entry.hash === hash && entry.bucket === bucket && entry.key.equals(key))) {
+      entry = entry.next;
+    }
+    return entry;
+  }
+
+  add(entry: Entry): void {
+    if (++this.size > this.slots.length) this.resize(4 * this.slots.length);
+    this.link(entry);
+  }
+
+  /** Does nothing if the entry is not in the table. */
+  remove(entry: Entry): void {
+    const at = entry.hash & (this.slots.length - 1);
+    let previous = this.slots[at];
+    if (previous === entry) this.slots[at] = entry.next;
+    else {
+      while (previous !== undefined && previous.next !== entry) previous = previous.next;
+      if (previous === undefined) return;
+      previous.next = entry.next;
+    }
+    entry.next = undefined;
+    if (--this.size * 64 < this.slots.length && this.slots.length > 16 * minSlots) this.resize(this.slots.length / 4);
+  }
+
+  private link(entry: Entry): void {
+    const at = entry.hash & (this.slots.length - 1);
+    entry.next = this.slots[at];
+    this.slots[at] = entry;
+  }
+
+  private resize(length: number): void {
+    const { slots } = this;
+    this.slots = new Array<Entry | undefined>(length).fill(undefined);
+    for (let entry of slots) {
+      while (entry !== undefined) {
+        const { next } = entry;
+        this.link(entry);
+        entry = next;
+      }
+    }
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * Limits the bytes that are on their way to the NATS server to what the link carries in a fraction of a second. Bytes in
+ * a socket cannot be withdrawn or overtaken, so a longer backlog would delay lease renewals and outlive aborts.
+ */
+import type { Clock } from '../../../base/index.js';
+
+const targetBacklogMs = 250;
+const minWindowBytes = 64 * 1024;
+const maxGrowth = 8;
+
+export class LinkWindow {
+  private windowBytes = minWindowBytes;
+  private unconfirmedBytes = 0;
+  /** When the link began to carry the unconfirmed bytes. */
+  private sinceMs = 0;
+  private minRoundTripMs = Number.POSITIVE_INFINITY;
+  /** Identifies the confirmation that is awaited, if any. */
+  private confirmation: Promise<void> | undefined;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly flush: () => Promise<void>,
+    private readonly onConfirmed: () => void,
+  ) {}
+
+  get isOpen(): boolean {
+    return this.unconfirmedBytes < this.windowBytes;
+  }
+
+  add(bytes: number, nowMs: number): void {
+    if (this.unconfirmedBytes === 0) this.sinceMs = nowMs;
+    this.unconfirmedBytes += bytes;
+    if (this.confirmation === undefined && 2 * this.unconfirmedBytes >= this.windowBytes) this.confirm(nowMs);
+  }
+
+  /** Called when no call is in flight. A server that confirms nothing must not keep calls from starting and failing. */
+  reset(): void {
+    if (this.confirmation !== undefined && this.isOpen) return;
+    this.unconfirmedBytes = 0;
+    this.confirmation = undefined;
+  }
+
+  private confirm(startMs: number): void {
+    const bytes = this.unconfirmedBytes;
+    const confirmation = this.flush();
+    this.confirmation = confirmation;
+    const end = (isMeasured: boolean): void => {
+      if (this.confirmation !== confirmation) return;
+      const nowMs = this.clock.nowMs();
+      if (isMeasured) this.resize(bytes / Math.max(1, nowMs - this.sinceMs), nowMs - startMs, bytes);
+      this.confirmation = undefined;
+      this.unconfirmedBytes -= bytes;
+      this.sinceMs = nowMs;
+      this.add(0, nowMs);
+      this.onConfirmed();
+    };
+    confirmation.then(
+      () => end(true),
+      () => end(false),
+    );
+  }
+
+  private resize(bytesPerMs: number, roundTripMs: number, bytes: number): void {
+    this.minRoundTripMs = Math.min(this.minRoundTripMs, roundTripMs, 2 * targetBacklogMs);
+    const carried = bytesPerMs * (targetBacklogMs + 2 * this.minRoundTripMs);
+    this.windowBytes = Math.max(minWindowBytes, Math.min(carried, maxGrowth * Math.max(bytes, this.windowBytes)));
+  }
+}

@@ -1,0 +1,213 @@
+/**
+ * Decides when each call of a client is dispatched to its transport: after the earlier calls on its keys (`KeyQueues`),
+ * and when there is capacity (`Admission`). It owns a call's deadline until then, and its abort signal throughout.
+ *
+ * Invariants:
+ * 1. A call that has timed out, was aborted or was closed is never dispatched.
+ * 2. After a write has ended with `happened: 'unknown'`, writes of its keys have `needsFence` until one succeeds.
+ * 3. `dispatch` is never re-entered, but it may be called while the transport settles another call.
+ * 4. A timer runs only while calls wait.
+ */
+import {
+  type Happened,
+  isRingraftError,
+  type Random,
+  RingraftError,
+  randomBetween,
+  type Timer,
+} from '../../../base/index.js';
+import { LiveList } from '../live-list.js';
+import { waitingSweepIntervalMs } from '../retry-policy.js';
+import { AbandonedWrites } from './abandoned-writes.js';
+import { abortedError, SignalListeners } from './aborts.js';
+import { Admission, type AdmissionDeps, bytesOf, type Lane } from './admission.js';
+import { type Call, type CallOwner, CallState, type Turn } from './call.js';
+import { KeyQueues } from './key-queues.js';
+
+export type SchedulerDeps = AdmissionDeps & {
+  readonly random: Random;
+  readonly isConnected: () => boolean;
+  /** Must not throw, and must settle each call by its deadline. */
+  readonly dispatch: (turn: Turn) => void;
+};
+
+export class CallScheduler implements CallOwner {
+  private readonly writer: number;
+  private sequence = 0;
+  private readonly keys: KeyQueues;
+  private readonly admission: Admission;
+  private readonly abandoned = new AbandonedWrites();
+  private readonly signals = new SignalListeners((signal, calls) => this.abort(signal, calls));
+  /** The calls that are not yet dispatched. Those of bulk groups are apart, because they have no deadline to check. */
+  private readonly waiting = new LiveList<Call>();
+  private readonly waitingInBulk = new LiveList<Call>();
+  private timer: Timer | undefined;
+  /** The call that `submit` is adding, and its lane once it is known that it need not wait. */
+  private submitted: Call | undefined;
+  private freeLane: Lane | undefined;
+  private isBusy = false;
+  private isClosed = false;
+
+  constructor(private readonly deps: SchedulerDeps) {
+    const { random } = deps;
+    this.writer = 2 ** 32 * randomBetween(random, 1, 2 ** 16 - 1) + random.nextU32();
+    this.keys = new KeyQueues(this.writer % 2 ** 30, (turn, isAwaited) => this.onTurn(turn, isAwaited));
+    this.admission = new Admission(deps, () => this.run());
+  }
+
+  /** All counts are 0 when every call has ended. */
+  get counts(): Readonly<Record<'keys' | 'waiting' | 'inFlight' | 'signals', number>> {
+    const { keys, waiting, waitingInBulk, admission, signals } = this;
+    return {
+      keys: keys.size,
+      waiting: waiting.size + waitingInBulk.size,
+      inFlight: admission.inFlight,
+      signals: signals.size,
+    };
+  }
+
+  submit(call: Call): void {
+    const { signal } = call;
+    if (this.isClosed || signal?.aborted) {
+      call.fail(signal?.aborted ? abortedError(signal, 'no') : new RingraftError('CLOSED', 'the client is closed'));
+      return;
+    }
+    call.owner = this;
+    call.writer = this.writer;
+    call.sequence = ++this.sequence;
+    const nowMs = this.deps.clock.nowMs();
+    if (call.bulk === undefined) call.deadlineMs = nowMs + call.timeoutMs;
+    if (signal !== undefined) this.signals.add(signal, call);
+    this.submitted = this.isBusy ? undefined : call;
+    this.keys.add(call);
+    const lane = this.freeLane;
+    this.submitted = undefined;
+    this.freeLane = undefined;
+    if (lane === undefined) this.listOf(call).add(call);
+    else {
+      this.isBusy = true;
+      this.start(call, nowMs);
+      this.dispatch(lane, call, call, nowMs);
+      this.isBusy = false;
+    }
+    this.run();
+  }
+
+  onSettled(call: Call, error: Error | undefined): void {
+    if (call.state !== CallState.Dispatched) this.listOf(call).remove(call);
+    else if (isRingraftError(error) && error.happened === 'unknown') this.abandoned.add(call);
+    else if (error === undefined && call.needsFence) this.abandoned.onFenced(call);
+    if (call.signal !== undefined) this.signals.remove(call.signal, call);
+    this.admission.release(call, error === undefined);
+    this.keys.remove(call);
+    call.state = CallState.Settled;
+    this.run();
+  }
+
+  release(call: Call): void {
+    this.keys.remove(call);
+    this.run();
+  }
+
+  hasSuccessor(call: Call): boolean {
+    return this.keys.hasSuccessor(call);
+  }
+
+  /** Fails the calls that wait. The transport fails those that it has. */
+  close(): void {
+    this.isClosed = true;
+    const error = new RingraftError('CLOSED', 'the client was closed');
+    this.failAll([...this.waiting.all, ...this.waitingInBulk.all], () => error);
+    this.timer?.cancel();
+  }
+
+  private listOf(call: Call): LiveList<Call> {
+    return call.bulk === undefined ? this.waiting : this.waitingInBulk;
+  }
+
+  private onTurn(turn: Turn, isAwaited: boolean): void {
+    const lane = this.admission.laneOf(turn, isAwaited);
+    if (turn === this.submitted && this.admission.isFree(lane)) this.freeLane = lane;
+    else this.admission.enqueue(lane, turn);
+  }
+
+  /** Dispatches all that may be dispatched. */
+  private run(): void {
+    if (this.isBusy) return;
+    this.isBusy = true;
+    do this.keys.advance();
+    while (this.admission.admitNext(this.admit));
+    this.isBusy = false;
+    if (this.timer !== undefined || this.waiting.size + this.waitingInBulk.size === 0) return;
+    this.timer = this.deps.clock.after(waitingSweepIntervalMs, this.sweep);
+  }
+
+  private readonly admit = (lane: Lane, turn: Turn): void => {
+    const nowMs = this.deps.clock.nowMs();
+    if (!Array.isArray(turn)) {
+      if (this.startIfLive(turn, nowMs)) this.dispatch(lane, turn, turn, nowMs);
+      return;
+    }
+    const calls = turn.filter((call) => this.startIfLive(call, nowMs));
+    const last = calls.at(-1);
+    if (last !== undefined) this.dispatch(lane, calls.length === 1 ? last : calls, last, nowMs);
+  };
+
+  private startIfLive(call: Call, nowMs: number): boolean {
+    if (call.state !== CallState.Ready) return false;
+    // An earlier listener of the signal may be what has freed the capacity.
+    if (call.signal?.aborted) call.fail(abortedError(call.signal, 'no'));
+    else if (nowMs >= call.deadlineMs) call.fail(this.timeoutError(call));
+    if (call.isSettled) return false;
+    this.listOf(call).remove(call);
+    this.start(call, nowMs);
+    return true;
+  }
+
+  private start(call: Call, nowMs: number): void {
+    call.state = CallState.Dispatched;
+    call.needsFence = this.abandoned.precedes(call);
+    if (call.bulk !== undefined) call.deadlineMs = nowMs + call.timeoutMs;
+  }
+
+  private dispatch(lane: Lane, turn: Turn, last: Call, nowMs: number): void {
+    const bytes = bytesOf(turn);
+    this.admission.occupy(lane, last, nowMs);
+    this.deps.dispatch(turn);
+    if (!last.isSettled) lane.pool.link.add(bytes, nowMs);
+  }
+
+  private readonly sweep = (): void => {
+    const nowMs = this.deps.clock.nowMs();
+    this.timer = undefined;
+    this.admission.sweep(nowMs);
+    const expired = this.waiting.all.filter((call) => nowMs >= call.deadlineMs);
+    this.failAll(expired, (call) => this.timeoutError(call));
+  };
+
+  private timeoutError({ timeoutMs, state }: Call): RingraftError {
+    const time = `${Math.round(timeoutMs)} ms`;
+    if (!this.deps.isConnected()) return new RingraftError('UNREACHABLE', `not connected to NATS for ${time}`);
+    const cause = state === CallState.Queued ? 'an earlier call on its key' : 'other calls';
+    return new RingraftError('TIMEOUT', `the call never left this client: it waited ${time} for ${cause}`);
+  }
+
+  private abort(signal: AbortSignal, calls: readonly Call[]): void {
+    const errors: Partial<Record<Happened, RingraftError>> = {};
+    // The latest call goes first, so that cancelling one call of a batch cannot make the transport send the next.
+    this.failAll(calls.toReversed(), (call) => {
+      const happened = call.attempt?.cancel() ?? 'no';
+      errors[happened] ??= abortedError(signal, happened);
+      return errors[happened];
+    });
+  }
+
+  /** Dispatches nothing until all of the calls have failed. */
+  private failAll(calls: readonly Call[], errorOf: (call: Call) => RingraftError): void {
+    const { isBusy } = this;
+    this.isBusy = true;
+    for (const call of calls) if (!call.isSettled) call.fail(errorOf(call));
+    this.isBusy = isBusy;
+    this.run();
+  }
+}

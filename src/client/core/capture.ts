@@ -1,0 +1,28 @@
+/** Copies a call's arguments, because the caller may reuse its buffers and objects as soon as the call has returned. */
+import { asBuffer, emptyBytes, ownOptions } from '../../base/index.js';
+import { toBytes } from './operation-builder.js';
+import type { TransactionRequest } from './transactions/types.js';
+import type { Key } from './types.js';
+
+export function captureBytes(given: Key, what: string): Buffer {
+  if (given === '') return emptyBytes;
+  const bytes = toBytes(given, what);
+  return typeof given === 'string' ? bytes : Buffer.from(bytes);
+}
+
+/** Copies an object and the byte arrays among its properties. */
+export function captureFields<Fields extends object>(fields: Fields): Fields {
+  const copy = { ...ownOptions(fields) } as Record<string, unknown>;
+  for (const name in copy) {
+    const value = copy[name];
+    if (ArrayBuffer.isView(value)) copy[name] = Buffer.from(asBuffer(value as Uint8Array));
+  }
+  return copy as Fields;
+}
+
+export const captureTransaction = (request: TransactionRequest): TransactionRequest => ({
+  if: request.if?.map(captureFields),
+  do: request.do?.map(captureFields),
+  else: request.else?.map(captureFields),
+  receipt: request.receipt && captureFields(request.receipt),
+});

@@ -1,0 +1,155 @@
+/** Turns the client's methods into calls: checks their options, captures their arguments, and submits them. */
+import { type Clock, checkedOptions, emptyBytes, type Random, RingraftError } from '../../base/index.js';
+import { noOptions, transactionOptions, wrongField } from './accepted-options.js';
+import { valueIn } from './batch.js';
+import { BulkOutcomes } from './bulk-outcomes.js';
+import type { Call } from './calls/call.js';
+import { CallScheduler } from './calls/scheduler.js';
+import { captureBytes, captureFields, captureTransaction } from './capture.js';
+import { KeyCall, type Settle } from './key-call.js';
+import { asData } from './key-methods.js';
+import { type ManyKeys, ManyMethods } from './many-methods.js';
+import type { Method } from './methods.js';
+import { toBytes } from './operation-builder.js';
+import type { TraceSource } from './trace-source.js';
+import { checkTransaction } from './transactions/fields.js';
+import { TransactionCall } from './transactions/transaction-call.js';
+import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
+import { dispatchTo, type Transport } from './transport.js';
+import type { BatchOperation, BatchResult, Key, ReadOptions, Settled, WriteOptions } from './types.js';
+
+/** The internal option with which the store passes a call's `signal`. */
+export const abortSignal = Symbol('abortSignal');
+export type Abortable = { readonly [abortSignal]?: AbortSignal | undefined };
+
+/** Takes a client's calls. */
+export type CallSink = Pick<CallScheduler, 'submit' | 'close'>;
+
+export type CallLimits = { readonly maxInFlight: number; readonly maxBulkInFlight: number };
+
+/** For a program's client, whose calls on one key keep their order. */
+export const orderedCalls = (transport: Transport, clock: Clock, random: Random, limits: CallLimits): CallScheduler =>
+  new CallScheduler({
+    ...limits,
+    clock,
+    random,
+    dispatch: (turn) => dispatchTo(transport, turn),
+    flush: () => transport.flush(),
+    isConnected: () => transport.isConnected(),
+  });
+
+/** For a node, whose calls are those of many clients and have passed its own admission control. */
+export const immediateCalls = (transport: Transport, clock: Clock): CallSink => ({
+  submit(call) {
+    call.deadlineMs = clock.nowMs() + call.timeoutMs;
+    dispatchTo(transport, call);
+  },
+  close() {},
+});
+
+export type CoreSettings = {
+  readonly timeoutMs: number;
+  readonly traceparent: TraceSource | undefined;
+  /** False if callers never modify what they have passed. */
+  readonly copiesArguments: boolean;
+};
+
+type Options = ReadOptions & WriteOptions & Abortable;
+
+export abstract class CoreClient extends ManyMethods {
+  /** @internal */
+  protected abstract readonly calls: CallSink;
+
+  /** @internal */
+  constructor(private readonly settings: CoreSettings) {
+    super();
+  }
+
+  protected ask<T>(method: Method<T>, bucket: string, key: Key, value: Key, options: Options): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const own = this.ownOptions(method, options);
+      this.submit(this.callOf(method, bucket, key, value, own, resolve, reject), own);
+    });
+  }
+
+  protected askMany<T>(method: Method<T>, bucket: string, keys: ManyKeys, options: Options): Promise<Settled<T>[]> {
+    const own = this.ownOptions(method, options);
+    return this.bulk(keys.count, (at, { onResult, onError }) =>
+      this.callOf(method, bucket, keys.keyAt(at), keys.valueAt(at), own, onResult, onError),
+    );
+  }
+
+  protected askBatch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
+    return this.bulk(operations.length, (at, { onResult, onError }) => {
+      const operation = operations[at] as BatchOperation;
+      const wrong = wrongField(operation);
+      if (wrong !== undefined) throw wrong;
+      const { op, key, options = noOptions } = operation;
+      const own = this.ownOptions(asData[op], options);
+      return this.callOf(asData[op], bucket, key, valueIn(operation), own, onResult, onError);
+    });
+  }
+
+  transact(
+    bucket: string,
+    request: TransactionRequest,
+    options: TransactionOptions = noOptions,
+  ): Promise<TransactionResult> {
+    return new Promise((resolve, reject) => {
+      const own: TransactionOptions & Abortable = { ...checkedOptions(options, transactionOptions) };
+      checkTransaction(request, own.requestId);
+      const captured = this.settings.copiesArguments ? captureTransaction(request) : request;
+      this.submit(new TransactionCall(bucket, captured, own, this.timeoutOf(own), resolve, reject), own);
+    });
+  }
+
+  private bulk<T>(count: number, callAt: (at: number, outcomes: BulkOutcomes<T>) => KeyCall): Promise<Settled<T>[]> {
+    const outcomes = new BulkOutcomes<T>(count);
+    for (let at = 0; at < count; at++) {
+      let call: KeyCall;
+      try {
+        call = callAt(at, outcomes);
+      } catch (error) {
+        outcomes.onError(error as Error, at);
+        continue;
+      }
+      call.index = at;
+      call.bulk = outcomes;
+      this.submit(call, call.options as Options);
+    }
+    return outcomes.all;
+  }
+
+  private ownOptions(method: Method<unknown>, options: Options): Options {
+    if (options === noOptions) return options;
+    const checked = checkedOptions(options, method.options.either);
+    return this.settings.copiesArguments ? captureFields(checked) : checked;
+  }
+
+  private callOf<T>(
+    method: Method<T>,
+    bucket: string,
+    key: Key,
+    value: Key,
+    options: Options,
+    onResult: Settle<T>,
+    onError: Settle<Error>,
+  ): KeyCall {
+    const bytesOf = this.settings.copiesArguments ? captureBytes : toBytes;
+    const keyBytes = bytesOf(key, 'key');
+    const argument = value === '' ? emptyBytes : bytesOf(value, method.takes === 'member' ? 'member' : 'value');
+    return new KeyCall(method, bucket, keyBytes, argument, options, this.timeoutOf(options), onResult, onError);
+  }
+
+  private timeoutOf(options: TransactionOptions): number {
+    const timeoutMs = options.timeoutMs ?? this.settings.timeoutMs;
+    if (timeoutMs > 0) return timeoutMs;
+    throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${timeoutMs}`);
+  }
+
+  private submit(call: Call, options: Abortable): void {
+    call.signal = options[abortSignal];
+    call.traceparent = this.settings.traceparent?.();
+    this.calls.submit(call);
+  }
+}

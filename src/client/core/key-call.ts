@@ -1,0 +1,61 @@
+/** A single-key call with checked options and captured arguments. */
+import { OperationKind, type OperationResult } from '../../protocol/wire/index.js';
+import { Call, type KeyAccess } from './calls/call.js';
+import type { Method } from './methods.js';
+import type { ReadOptions, WriteOptions } from './types.js';
+
+const overheadBytes = 64;
+
+/** Receives the result or the error. `index` is the call's position in its bulk group. */
+export type Settle<Value> = (value: Value, index: number) => void;
+
+export class KeyCall extends Call {
+  index = 0;
+
+  constructor(
+    readonly method: Method<unknown>,
+    readonly bucket: string,
+    readonly key: Buffer,
+    /** The operation's argument in wire form, or empty if it has none. */
+    readonly value: Buffer,
+    /** Checked against `method.options.either`. */
+    readonly options: ReadOptions & WriteOptions,
+    timeoutMs: number,
+    private readonly onResult: Settle<never>,
+    private readonly onError: Settle<Error>,
+  ) {
+    super(timeoutMs);
+  }
+
+  get isWrite(): boolean {
+    return !this.method.isRead;
+  }
+
+  get access(): KeyAccess {
+    return this;
+  }
+
+  get bytes(): number {
+    return this.key.length + this.value.length + (this.options.ifValue?.byteLength ?? 0) + overheadBytes;
+  }
+
+  override get isUrgent(): boolean {
+    return this.method.kind === OperationKind.RenewLease;
+  }
+
+  /** Does nothing if the call is settled. */
+  succeed(result: OperationResult): void {
+    if (this.isSettled) return;
+    try {
+      this.onResult(this.method.convert(result) as never, this.index);
+    } catch (error) {
+      this.fail(error as Error);
+      return;
+    }
+    this.settle(undefined);
+  }
+
+  protected reject(error: Error): void {
+    this.onError(error, this.index);
+  }
+}

@@ -1,0 +1,45 @@
+/** A transaction with a checked and captured request. */
+import { mapKey } from '../../../base/index.js';
+import { Call, type KeyAccess } from '../calls/call.js';
+import { toBytes } from '../operation-builder.js';
+import type { Key } from '../types.js';
+import type { TransactionOptions, TransactionRequest, TransactionResult } from './types.js';
+
+const partOverheadBytes = 32;
+
+type Part = { readonly bucket?: string | undefined; readonly key: Key; readonly value?: Key | undefined };
+
+export class TransactionCall extends Call {
+  readonly access: readonly KeyAccess[];
+  readonly bytes: number;
+
+  constructor(
+    readonly bucket: string,
+    readonly request: TransactionRequest,
+    readonly options: TransactionOptions,
+    timeoutMs: number,
+    private readonly resolve: (result: TransactionResult) => void,
+    protected readonly reject: (error: Error) => void,
+  ) {
+    super(timeoutMs);
+    const keys = new Map<string, KeyAccess>();
+    let bytes = 0;
+    const add = (part: Part, isWrite: boolean): void => {
+      const access = { bucket: part.bucket ?? bucket, key: toBytes(part.key, 'key'), isWrite };
+      const name = `${access.bucket} ${mapKey(access.key)}`;
+      if (isWrite || !keys.has(name)) keys.set(name, access);
+      bytes += access.key.length + (part.value?.length ?? 0) + partOverheadBytes;
+    };
+    for (const comparison of request.if ?? []) add(comparison, false);
+    for (const work of [...(request.do ?? []), ...(request.else ?? [])]) add(work, work.op !== 'get');
+    this.access = [...keys.values()];
+    this.bytes = bytes;
+  }
+
+  /** Does nothing if the call is settled. */
+  succeed(result: TransactionResult): void {
+    if (this.isSettled) return;
+    this.resolve(result);
+    this.settle(undefined);
+  }
+}

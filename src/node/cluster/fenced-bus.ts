@@ -15,7 +15,9 @@ import type {
   Lane,
   PublishOptions,
   SubscribeOptions,
+  Traffic,
 } from '../../protocol/transport/index.js';
+import { trafficOf } from '../../protocol/transport/index.js';
 import { type ClusterMap, clusterIdOf, isFenced, scopedSubject } from '../../protocol/wire/index.js';
 
 /** How long plain messages are still accepted, because the peers switch a moment later. */
@@ -158,6 +160,10 @@ export class FencedBus implements Bus {
 
   get hasSingleServer(): boolean {
     return this.bus.hasSingleServer !== false;
+  }
+
+  traffic(lane: Lane): Traffic {
+    return trafficOf(this.bus, lane);
   }
 
   isConnected(lane: Lane): boolean {

@@ -66,6 +66,24 @@ export type TlsServer = {
   readonly certificateName: string;
 };
 
+/** The progress of a lane's data. The counts are approximate, and never decrease, even at a reconnect. */
+export type Traffic = {
+  /** The bytes published so far. Read directly after `publish`, it is the position of that message. */
+  readonly sentBytes: number;
+  /** The bytes that have arrived, in both directions. It grows by whole messages. */
+  readonly movedBytes: number;
+  /**
+   * False while the message at `position` is part of a backlog, so that a copy would only queue behind it. True does not
+   * prove delivery: the message may have been lost with its connection, or be among the next 64 KiB to arrive.
+   */
+  hasLeft(position: number): boolean;
+};
+
+const withoutBacklog: Traffic = { sentBytes: 0, movedBytes: 0, hasLeft: () => true };
+
+/** The result stays current for the life of the bus. */
+export const trafficOf = (bus: Bus, lane: Lane): Traffic => bus.traffic?.(lane) ?? withoutBacklog;
+
 export type Bus = {
   /**
    * The server's maximum message size in bytes, including headers. It may be lower after a reconnect to another server.
@@ -95,6 +113,8 @@ export type Bus = {
    * concatenate them.
    */
   publishPieces?(lane: Lane, subject: string, pieces: readonly Buffer[], replyTo: string): void;
+  /** Absent if messages never queue. Use `trafficOf`. */
+  traffic?(lane: Lane): Traffic;
   isConnected(lane: Lane): boolean;
   /** An opaque name of the lane's nats-server, new at each start of it. Undefined while the lane is disconnected. */
   serverOf?(lane: Lane): string | undefined;

@@ -21,3 +21,4 @@ export { formatHeaders } from './nats-headers.js';
 export { type NatsOptions, natsLogin, natsOptionNames } from './nats-options.js';
 export type { RouteWatch, WatchRoutes } from './route-watch.js';
 export { overlaps } from './subject-patterns.js';
+export { TrafficMeter } from './traffic-meter.js';

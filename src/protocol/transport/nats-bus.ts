@@ -9,7 +9,16 @@
  */
 import { randomBytes } from 'node:crypto';
 import { lowest, RingraftError, warnOnce, whyNotNatsAddress } from '../../base/index.js';
-import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions, SubscribeOptions, TlsServer } from './bus.js';
+import type {
+  Bus,
+  BusMessage,
+  BusSubscription,
+  Lane,
+  PublishOptions,
+  SubscribeOptions,
+  TlsServer,
+  Traffic,
+} from './bus.js';
 import type { MovableLanes } from './movable-lane.js';
 import { NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
@@ -116,8 +125,10 @@ class NatsBus implements Bus {
     options: SubscribeOptions = {},
   ): BusSubscription {
     checkSubject(subject);
+    const { traffic } = this.lane(lane);
     const receive = (message: BusMessage): void => {
       this.onPayload?.(message.payload.length);
+      traffic.onReceived(message.payload.length);
       handler(withoutInternalReply(message));
     };
     return weighted(options, () => this.lane(lane).subscribe(subject, options.queue, receive));
@@ -142,11 +153,12 @@ class NatsBus implements Bus {
     options: PublishOptions | undefined,
   ): void {
     checkSubject(subject);
-    const { connection } = this.lane(lane);
+    const { connection, traffic } = this.lane(lane);
     if (bytes > this.maxPayloadBytes) this.refuseTooLarge(bytes, '');
     else if (connection !== undefined && !connection.isClosed && this.closing === undefined) {
       this.onPayload?.(bytes);
-      if (!connection.publish(subject, payload, bytes, options)) this.refuseTooLarge(bytes, ' with headers');
+      if (connection.publish(subject, payload, bytes, options)) traffic.onSent(bytes);
+      else this.refuseTooLarge(bytes, ' with headers');
     }
   }
 
@@ -154,6 +166,10 @@ class NatsBus implements Bus {
     if (bytes <= this.formerLimit.bytes && performance.now() < this.formerLimit.untilMs) return;
     const what = `a message of ${bytes} bytes${kind}; NATS takes ${this.maxPayloadBytes} (its max_payload)`;
     throw new RingraftError('TOO_LARGE', what);
+  }
+
+  traffic(lane: Lane): Traffic {
+    return this.lane(lane).traffic;
   }
 
   isConnected(name: Lane): boolean {

@@ -19,6 +19,7 @@ import { isLoginRefusal, type NatsConnection, type Subscription, type Violation 
 import { type Attempt, dialNats, isConnection, type Refusal, type ServerFilter } from './nats-dial.js';
 import type { NatsOptions } from './nats-options.js';
 import { type PooledServer, ServerPool, shuffled } from './server-pool.js';
+import { TrafficMeter } from './traffic-meter.js';
 
 const defaultConnectTimeoutMs = 5000;
 /** The pause between two rounds through all servers. It is longer after a refusal, which costs the server more. */
@@ -99,6 +100,7 @@ export class NatsLane implements MovableLane {
   connection: NatsConnection | undefined;
   maxPayloadBytes = defaultPayloadBytes;
   readonly pool: ServerPool;
+  readonly traffic = new TrafficMeter(() => this.flush());
   private readonly closing = new AbortController();
   private readonly listeners = new Set<Listener>();
   /** The last informative failure of each server since the lane was last connected. */

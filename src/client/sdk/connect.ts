@@ -155,7 +155,7 @@ async function readConfig(file: string): Promise<ClusterConfig> {
   return loadConfig(file);
 }
 
-async function storeAt(bus: Bus, target: Target): Promise<Store> {
+export async function storeAt(bus: Bus, target: Target): Promise<Store> {
   const { timeoutMs, asked } = target;
   const found = target.cluster === undefined ? await findCluster(bus, systemClock, timeoutMs, undefined) : undefined;
   const cluster = target.cluster ?? (found?.cluster as string);

@@ -42,7 +42,7 @@ const roots = {
  */
 const options = {
   OperationBatch: { latin1: ['clientId'], omissible: ['notAfterMs', 'mapBranches'] },
-  Operation: { sparse: ['lease', 'trace', 'keepsTtl', 'stamp'] },
+  Operation: { sparse: ['lease', 'trace', 'keepsTtl', 'stamp', 'callSequence', 'writer', 'predecessor'] },
   ResultBatch: { omissible: ['wallMs'] },
   CommandBatch: {
     sparse: ['failoverNumber'],
@@ -50,7 +50,7 @@ const options = {
     properties: ['timeStampMs', 'featureLevel', 'sessions', 'commands'],
   },
   SessionReference: { latin1: ['clientId'] },
-  Command: { sparse: ['lease', 'fullBuckets', 'keepsTtl', 'stamp'] },
+  Command: { sparse: ['lease', 'fullBuckets', 'keepsTtl', 'stamp', 'callSequence', 'writer', 'predecessor'] },
   TransactionStep: { omissible: true, shared: true },
   TransactionAnswer: { omissible: true, shared: true },
   TransactionComparison: { omissible: ['isNeeded'] },

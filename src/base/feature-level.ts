@@ -152,6 +152,8 @@ export const featureLevels = {
   packedLeaders: 16,
   /** Nodes may leave requests to a single receiver. */
   receivers: 16,
+  /** A shard keeps a client's calls on one key in order, by key fences, predecessors and logged reads. */
+  callOrder: 16,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

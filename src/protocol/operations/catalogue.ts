@@ -331,6 +331,9 @@ const internalNames: Readonly<Record<number, string>> = {
   [OperationKind.PutPage]: 'import',
   [OperationKind.RestorePage]: 'restore',
   [OperationKind.Fence]: 'fence',
+  [OperationKind.FenceKey]: 'fence',
+  [OperationKind.LoggedGet]: 'get',
+  [OperationKind.LoggedExists]: 'exists',
 };
 
 /** Returns the user-facing name for a wire operation code. */

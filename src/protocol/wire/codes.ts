@@ -1,8 +1,8 @@
 import type { ErrorCode } from '../../base/index.js';
 
 /**
- * The wire numbers of the error codes; 0 means success. Add new numbers, and never change or reuse one. `StampRefusal` has
- * those from 100.
+ * The wire numbers of the error codes; 0 means success. Add new numbers, and never change or reuse one. `StampRefusal` and
+ * `OrderRefusal` have those from 100.
  */
 const numbers: Readonly<Record<ErrorCode, number>> = {
   NOT_FOUND: 1,

@@ -4,6 +4,7 @@ export * from './answers.js';
 export * from './backups.js';
 export * from './bucket-settings.js';
 export * from './buckets.js';
+export * from './call-order.js';
 export * from './changes.js';
 export * from './cluster-id.js';
 export * from './cluster-map.js';

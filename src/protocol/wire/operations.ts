@@ -17,6 +17,7 @@ import type { BucketId } from '../../base/index.js';
  * - `UniqueFields` and `Restore`: see `unique.ts` and `backups.ts`.
  * - `PutPage` and `RestorePage`: see `key-pages.ts`.
  * - `Fence` gives the shard to a JetStream receiver: see `write-stamps.ts`.
+ * - `Get` and `Exists` are logged reads. `FenceKey` refuses a writer's earlier calls on a key from then on.
  */
 export const CommandKind = {
   Put: 1,
@@ -31,6 +32,9 @@ export const CommandKind = {
   Trim: 10,
   Replay: 11,
   PutPage: 12,
+  Get: 13,
+  Exists: 14,
+  FenceKey: 15,
   Transaction: 20,
   GrantLease: 30,
   EndLease: 31,
@@ -56,6 +60,7 @@ export type ConditionKind = (typeof ConditionKind)[keyof typeof ConditionKind];
  * The kinds of operation. `Add` to `Disable` (CRDT operations), `Edit` (see `edits.ts`) and `TakeOver` exist only on
  * leaderless buckets. The value of `TakeOver` is the key's state at another site, in the nodes' storage format.
  * `Refuse` is never sent: a leader substitutes it for a write.
+ * `LoggedGet` and `LoggedExists` are reads between the writes of a key's batch. They are sent and deduplicated as writes.
  */
 export const OperationKind = {
   Get: 1,
@@ -75,8 +80,11 @@ export const OperationKind = {
   Refuse: 15,
   Edit: 16,
   Trim: 17,
+  LoggedGet: 18,
+  LoggedExists: 19,
   Transaction: 20,
   Decision: 21,
+  FenceKey: 22,
   GrantLease: 30,
   RenewLease: 31,
   EndLease: 32,
@@ -149,6 +157,12 @@ export type Command = {
   stamp?: Buffer;
   /** An existing key keeps its expiry time, and `expiresAtMs` applies only to a new key. Absent instead of false. */
   keepsTtl?: boolean;
+  /** As in `Operation`. */
+  callSequence?: number;
+  /** As in `Operation`. Absent: `writerOfClient` of the command's session. */
+  writer?: number;
+  /** As in `Operation`. */
+  predecessor?: number;
 };
 
 /** `clientId` is the client's 8 random bytes as a latin1 string, which can serve as a `Map` key. */
@@ -197,6 +211,12 @@ export type Operation = {
   stamp?: Buffer;
   /** As in `Command`. */
   keepsTtl?: boolean;
+  /** The call's number among those of its writer, below 2^48. Absent or 0: the operation has no order. */
+  callSequence?: number;
+  /** The id of the client that made the call, below 2^48. Absent or 0: `writerOfClient` of the batch's `clientId`. */
+  writer?: number;
+  /** The `callSequence` of the operation before this one in its key's batch. Absent or 0: it is the first. */
+  predecessor?: number;
 };
 
 export type OperationBatch = {

@@ -1,0 +1,27 @@
+/** What a shard needs to keep one client's calls on a key in order (docs/protocol.md, "Call order"). */
+import { OperationKind } from './operations.js';
+
+/** Result codes that only operations with a `callSequence` get. They never reach an application. */
+export const OrderRefusal = {
+  /** The predecessor was not decided in the same log entry. Nothing was done or recorded: send the operation again. */
+  OutOfOrder: 102,
+  /** The writer has fenced this call. Nothing was recorded, and no copy of it takes effect from now on. */
+  Fenced: 103,
+  /** A logged read found more than its session may keep. Read the key alone, and then send the rest of the batch. */
+  ReadTooLarge: 104,
+} as const;
+
+export const isOrderRefusal = (code: number): boolean =>
+  code >= OrderRefusal.OutOfOrder && code <= OrderRefusal.ReadTooLarge;
+
+export const isLoggedRead = (kind: OperationKind): boolean =>
+  kind === OperationKind.LoggedGet || kind === OperationKind.LoggedExists;
+
+const writerBytes = 6;
+
+/** The writer of a session's calls that name none. `clientId` is a latin1 string. */
+export function writerOfClient(clientId: string): number {
+  let writer = 0;
+  for (let at = 0; at < writerBytes; at++) writer = 256 * writer + clientId.charCodeAt(at);
+  return writer;
+}

@@ -107,14 +107,14 @@ function scalarCode(field) {
   const read = { [tag]: `${name} = reader.${scalar.read}();` };
   if (isOptional) {
     const isPresent = `${name} !== undefined`;
-    const write = `if (${isPresent}) writer.presentDoubleField(${tag}, ${name});`;
+    const write = `if (${isPresent}) output.presentDoubleField(${tag}, ${name});`;
     return { type, isPresent, size: `if (${isPresent}) ${addSize(field, 9)}`, write, read };
   }
   const isSparse = has(field, 'sparse');
   const isPresent = [name, `!Object.is(${name}, 0)`, `${name}${isSparse ? '?' : ''}.length`][wireType];
   // WireWriter omits default values by itself. Testing first keeps V8 from spending its inlining budget on unused fields.
   const size = `if (${isPresent}) ${addSize(field, `${scalar.write}FieldBytes(${name})`)}`;
-  const write = `if (${isPresent}) writer.${has(field, 'uncopied') ? 'data' : scalar.write}Field(${tag}, ${name});`;
+  const write = `if (${isPresent}) output.${has(field, 'uncopied') ? 'data' : scalar.write}Field(${tag}, ${name});`;
   return { type, ...(isSparse ? { isPresent } : { blank }), size, write, read };
 }
 
@@ -128,7 +128,7 @@ function messageCode(field) {
     type: `${inner}Fields${isRequired ? '' : ' | null'}`,
     blank: isRequired ? `blank${inner}()` : 'null',
     size: `if (${name}) ${addSize(field, `lengthFieldBytes(sizeOf${inner}(${name}))`)}`,
-    write: `if (${name}) { writer.lengthField(${tag}, sizeOf${inner}(${name})); write${inner}(writer, ${name}); }`,
+    write: `if (${name}) { output.lengthField(${tag}, sizeOf${inner}(${name})); write${inner}(output, ${name}); }`,
     read: { [tag]: readNested(`${name} = read${inner}(reader, ${name} ?? undefined)`) },
   };
 }
@@ -139,7 +139,7 @@ function listCode(field, isRoot) {
   if (field.type === 'uint32') {
     const read = `reader.uint32s(tag, ${name} as number[]);`;
     const size = `if (${name}.length) ${addSize(field, `packedFieldBytes(${name})`)}`;
-    const write = `writer.packedField(${tag}, ${name});`;
+    const write = `output.packedField(${tag}, ${name});`;
     return { type: 'readonly number[]', blank: '[]', size, write, read: { [tag - 2]: read, [tag]: read } };
   }
   const list = (itemType, sizeItem, writeItem, readItem) => ({
@@ -154,7 +154,7 @@ function listCode(field, isRoot) {
   const push = `if (${name}?.length) (${name} as unknown[]).push(item); else ${name} = [item]`;
   const append = (item) => `const item = ${item}; ${push}`;
   if (field.type === 'bytes') {
-    const write = `writer.lengthField(${tag}, item.length); writer.append(item);`;
+    const write = `output.lengthField(${tag}, item.length); output.append(item);`;
     return list('Buffer', 'item.length', write, `{ ${append('reader.view()')}; }`);
   }
   if (!(field.resolvedType instanceof protobuf.Type)) throw unsupported(field);
@@ -166,7 +166,7 @@ function listCode(field, isRoot) {
   const code = list(
     isConverted ? 'Item' : `${inner}Fields`,
     isRoot ? `itemSizes[sized++] = ${size}` : size,
-    `writer.lengthField(${tag}, ${isRoot ? 'itemSizes[written++]!' : size}); write${inner}(writer, ${fields});`,
+    `output.lengthField(${tag}, ${isRoot ? 'itemSizes[written++]!' : size}); write${inner}(output, ${fields});`,
     readNested(isConverted ? `const item = itemOf(${read}); if (item !== undefined) { ${push}; }` : append(read)),
   );
   return isConverted ? { ...code, convertedType: `${inner}Fields` } : code;
@@ -195,14 +195,14 @@ function writerCode(name, fields, isRoot) {
   const writePass = lines(fields, ({ write }) => write);
   if (!isRoot) {
     return `function sizeOf${name}(${message}): number {\n${sizePass}\nreturn size;\n}
-function write${name}(writer: WireWriter, ${message}): void {\n${writePass}\n}`;
+function write${name}(output: WireWriter, ${message}): void {\n${writePass}\n}`;
   }
   return `export function write${name}${generic}(${message}, writerFor: (size: number) => WireWriter${fieldsOf}): WireWriter {
 ${sizePass.includes('itemSizes') ? 'let sized = 0, written = 0;' : ''}
 ${sizePass}
-const writer = writerFor(size);
+const output = writerFor(size);
 ${writePass}
-return writer;
+return output;
 }`;
 }
 

@@ -66,13 +66,20 @@ type KnownFields = {
 };
 export type FieldsOf<Code extends ErrorCode> = Code extends keyof KnownFields ? KnownFields[Code] : object;
 
-/** The codes of transient errors. */
-const passing: ReadonlySet<ErrorCode> = new Set([
-  ...(['NO_LEADER', 'NOT_LEADER', 'NO_QUORUM', 'TIMEOUT', 'BUSY', 'WRONG_SHARD'] as const),
-  ...(['DISK_FULL', 'CORRUPT', 'UNREACHABLE', 'TOO_STALE'] as const),
-]);
+/** No response arrived. */
+export const noResponseCodes: readonly ErrorCode[] = ['TIMEOUT', 'UNREACHABLE'];
+/** A shard has no leader with a majority, or its leader is silent. */
+export const noMajorityCodes: readonly ErrorCode[] = ['NO_LEADER', 'NO_QUORUM', 'TIMEOUT'];
+/** A shard cannot serve requests at the moment. */
+export const unavailableCodes: readonly ErrorCode[] = [...noMajorityCodes, 'UNREACHABLE', 'BUSY'];
+/** What a request that is not redirected meets while a leader or the manager changes, or during a network fault. */
+export const failoverCodes: readonly ErrorCode[] = [...unavailableCodes, 'NOT_LEADER'];
+/** The same request of the NATS API may succeed later, or on another node. */
+export const resendableCodes: readonly ErrorCode[] = [...failoverCodes, 'WRONG_SHARD', 'CLOSED'];
+/** The same call can succeed later. */
+const transientCodes: readonly ErrorCode[] = [...failoverCodes, 'WRONG_SHARD', 'DISK_FULL', 'CORRUPT', 'TOO_STALE'];
 
-export const isTransientCode = (code: ErrorCode): boolean => passing.has(code);
+export const isTransientCode = (code: ErrorCode): boolean => transientCodes.includes(code);
 
 /** The errors of writes that have a request id. */
 const ofIdempotentWrites = new WeakSet<RingraftError>();
@@ -118,6 +125,10 @@ export const isRingraftError = <Code extends ErrorCode = ErrorCode>(
   code?: Code,
 ): error is RingraftError & { readonly code: Code; readonly fields: FieldsOf<Code> } =>
   error instanceof RingraftError && (code === undefined || error.code === code);
+
+/** Whether the error has a code of the set, or one of the further codes. */
+export const hasCode = (error: unknown, codes: readonly ErrorCode[], ...further: ErrorCode[]): error is RingraftError =>
+  error instanceof RingraftError && (codes.includes(error.code) || further.includes(error.code));
 
 /** The message of anything thrown. */
 export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));

@@ -2,7 +2,7 @@
  * Measures a bucket of any kind with a keys-only scan, in which the nodes report the size of each value. No value is
  * transferred, and the nodes read no large one. Like every scan, it is not a snapshot.
  */
-import { type Clock, isRingraftError } from '../../base/index.js';
+import { type Clock, hasCode, unavailableCodes } from '../../base/index.js';
 import { type RingraftClient, type ScanItem, type ScanOptions, timeLeft, withSizes } from '../core/index.js';
 
 export type BucketSize = {
@@ -29,8 +29,6 @@ export type SizeLimits = {
 };
 
 type Scanning = Pick<RingraftClient, 'scan'>;
-
-const endsEarly = ['TIMEOUT', 'NO_LEADER', 'NO_QUORUM', 'UNREACHABLE', 'BUSY', 'CORRUPT'] as const;
 
 /**
  * Resolves with lower bounds if a limit is reached or a shard cannot be read. A shard without a leader is read from any
@@ -71,7 +69,7 @@ async function measure(
     }
     return { keys, bytes, isComplete: true };
   } catch (error) {
-    if (!isRingraftError(error) || !endsEarly.some((code) => code === error.code)) throw error;
+    if (!hasCode(error, unavailableCodes, 'CORRUPT')) throw error;
     const isOutOfTime = error.code === 'TIMEOUT' && keys > 0;
     return { keys, bytes, isComplete: false, ...(!isOutOfTime && { problem: error.message }) };
   }

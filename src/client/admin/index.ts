@@ -7,7 +7,6 @@ export {
   fetchMap,
   fetchMapHistory,
   fetchView,
-  isPassing,
   movesLeft,
   nodeIn,
   order,

@@ -1,5 +1,5 @@
 /** Queries and admin commands for the allocation manager. */
-import { type ErrorCode, isRingraftError, RingraftError } from '../../base/index.js';
+import { failoverCodes, hasCode, RingraftError } from '../../base/index.js';
 import type { ClusterMap, ClusterView, ManagerRequest, MapChange, NodeView } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 
@@ -43,20 +43,12 @@ export async function order(
   throw unexpected();
 }
 
-const passing: readonly ErrorCode[] = ['NO_LEADER', 'NOT_LEADER', 'NO_QUORUM', 'TIMEOUT', 'UNREACHABLE', 'BUSY'];
-
-/**
- * Whether the error is transient, as during a change of manager or a network fault, so that polling should continue.
- */
-export const isPassing = (error: unknown): error is RingraftError =>
-  isRingraftError(error) && passing.includes(error.code);
-
 /** The cluster view, or undefined if no manager responds at the moment. */
 export async function viewIfManaged(client: RingraftClient, timeoutMs: number): Promise<ClusterView | undefined> {
   try {
     return await fetchView(client, timeoutMs);
   } catch (error) {
-    if (isPassing(error)) return undefined;
+    if (hasCode(error, failoverCodes)) return undefined;
     throw error;
   }
 }

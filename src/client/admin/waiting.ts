@@ -2,14 +2,15 @@
 import {
   afterEffect,
   type Clock,
+  failoverCodes,
   formatDuration,
   type Happened,
+  hasCode,
   isRingraftError,
   pauseUnlessAborted,
   RingraftError,
   resultUnlessAborted,
 } from '../../base/index.js';
-import { isPassing } from './manager-requests.js';
 
 const pollMs = 250;
 
@@ -43,7 +44,7 @@ export async function waitUntil({ clock, signal }: Waiter, waiting: Waiting): Pr
     try {
       if ((await resultUnlessAborted(look(), signal)) === true) return true;
     } catch (error) {
-      if (!isPassing(error)) {
+      if (!hasCode(error, failoverCodes)) {
         // A CONFLICT from `look` already says what became of the command.
         throw happened === 'no' || isRingraftError(error, 'CONFLICT')
           ? error

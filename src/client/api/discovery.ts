@@ -1,6 +1,6 @@
 /** Finds the cluster by NATS service discovery. Each node reports its cluster name and its public subjects. */
-import { type Clock, emptyBytes, pause, RingraftError } from '../../base/index.js';
-import type { Bus, BusMessage } from '../../protocol/transport/index.js';
+import { type Clock, pause, RingraftError } from '../../base/index.js';
+import { type Bus, type BusMessage, gather } from '../../protocol/transport/index.js';
 
 export type FoundCluster = {
   readonly cluster: string;
@@ -30,16 +30,27 @@ export async function findCluster(
   const deadlineMs = clock.nowMs() + timeoutMs;
   for (let silentServers = 0; ; ) {
     const leftMs = deadlineMs - clock.nowMs();
-    const answered = await askOnce(bus, clock, Math.min(attemptMs, leftMs));
-    if (answered === 'nobody listens') silentServers++;
-    else {
-      const found = oneOf(answered.filter(({ cluster }) => name === undefined || cluster === name));
-      if (found !== undefined) return found;
-    }
+    const responses = await gather(bus, clock, {
+      subject,
+      timeoutMs: Math.min(attemptMs, leftMs),
+      parse: (message) => (message.noResponders ? null : clusterIn(message)),
+      waitMsAfter: untilOthersResponded(othersMs),
+    });
+    if (responses.includes(null)) silentServers++;
+    const found = oneOf(responses.filter((one) => one !== null).filter(({ cluster }) => cluster === (name ?? cluster)));
+    if (found !== undefined) return found;
     if (silentServers >= maxSilentServers || clock.nowMs() + pauseMs >= deadlineMs) throw nobodyThere(name);
     await pause(clock, pauseMs);
   }
 }
+
+/** Ends a discovery `waitMs` after its first response, or at once on null, which stands for "no responders". */
+export const untilOthersResponded =
+  (waitMs: number) =>
+  (response: unknown, count: number): number | undefined => {
+    if (response === null) return 0;
+    return count === 1 ? waitMs : undefined;
+  };
 
 function oneOf(found: readonly FoundCluster[]): FoundCluster | undefined {
   const clusters = new Map(found.map((one) => [one.cluster, one]));
@@ -52,41 +63,6 @@ function nobodyThere(name: string | undefined): RingraftError {
   const which = name === undefined ? 'a cluster' : `cluster ${name}`;
   const message = `no node of ${which} is there: nobody answered on ${subject}`;
   return new RingraftError('UNREACHABLE', message, { fields: { subject } });
-}
-
-function askOnce(bus: Bus, clock: Clock, timeoutMs: number): Promise<readonly FoundCluster[] | 'nobody listens'> {
-  return new Promise((resolve, reject) => {
-    const found: FoundCluster[] = [];
-    const inbox = bus.newInbox();
-    const end = (): void => {
-      timer.cancel();
-      subscription.unsubscribe();
-    };
-    const finish = (): void => {
-      end();
-      resolve(found);
-    };
-    let timer = clock.after(timeoutMs, finish);
-    const subscription = bus.subscribe('client', inbox, (message) => {
-      if (message.noResponders) {
-        end();
-        resolve('nobody listens');
-        return;
-      }
-      const one = clusterIn(message);
-      if (one === undefined) return;
-      found.push(one);
-      if (found.length > 1) return;
-      timer.cancel();
-      timer = clock.after(othersMs, finish);
-    });
-    bus.onError((_lane, error) => {
-      if (error.code !== 'DENIED' || ![subject, inbox].includes(String(error.fields.subject))) return;
-      end();
-      reject(error);
-    });
-    bus.publish('client', subject, emptyBytes, { replyTo: inbox });
-  });
 }
 
 type Information = {

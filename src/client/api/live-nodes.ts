@@ -5,8 +5,9 @@
  *
  * Requests are addressed to a node only after a request was lost, and only for `doubtMs` after that.
  */
-import { type Clock, emptyBytes, type Random, randomBetween } from '../../base/index.js';
-import type { Bus, BusMessage } from '../../protocol/transport/index.js';
+import { type Clock, type Random, randomBetween } from '../../base/index.js';
+import { type Bus, type BusMessage, gather } from '../../protocol/transport/index.js';
+import { untilOthersResponded } from './discovery.js';
 
 const subject = '$SRV.INFO.ringraft';
 /** By default, nats-server drops a dead connection after six minutes. */
@@ -83,29 +84,14 @@ export class LiveNodes {
   private async askNow(): Promise<void> {
     const { bus, clock, prefix } = this.parts;
     const wanted = `${await prefix()}.watch-at.>`;
-    const found: string[] = [];
-    await new Promise<void>((resolve) => {
-      const end = (): void => {
-        timer.cancel();
-        subscription.unsubscribe();
-        resolve();
-      };
-      let timer = clock.after(responseTimeoutMs, end);
-      const inbox = bus.newInbox();
-      const subscription = bus.subscribe('client', inbox, (message) => {
-        if (message.noResponders) {
-          end();
-          return;
-        }
-        const node = nodeIn(message, wanted);
-        if (node === undefined) return;
-        if (found.push(node) > 1) return;
-        timer.cancel();
-        timer = clock.after(othersMs, end);
-      });
-      bus.publish('client', subject, emptyBytes, { replyTo: inbox });
+    const responses = await gather(bus, clock, {
+      subject,
+      timeoutMs: responseTimeoutMs,
+      ignoresDenial: true,
+      parse: (message) => (message.noResponders ? null : nodeIn(message, wanted)),
+      waitMsAfter: untilOthersResponded(othersMs),
     });
-    this.nodes = found;
+    this.nodes = responses.filter((node) => node !== null);
   }
 }
 

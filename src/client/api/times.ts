@@ -1,5 +1,5 @@
 /** How a request's timeout is divided between the client and the node, and which errors are transient. */
-import type { ErrorCode, RingraftError } from '../../base/index.js';
+import { type RingraftError, resendableCodes } from '../../base/index.js';
 
 /** The maximum timeout that a node accepts. */
 const maxNodeTimeMs = 600_000;
@@ -15,16 +15,5 @@ export const marginMs = (timeoutMs: number): number => Math.min(maxMarginMs, min
 export const nodeTimeMs = (leftMs: number): number =>
   Math.max(1, Math.min(maxNodeTimeMs, Math.floor(leftMs - marginMs(leftMs))));
 
-const passing: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
-  'BUSY',
-  'CLOSED',
-  'NOT_LEADER',
-  'NO_LEADER',
-  'NO_QUORUM',
-  'TIMEOUT',
-  'UNREACHABLE',
-  'WRONG_SHARD',
-]);
-
 /** Whether the error is transient: the same request may succeed later or on another node. */
-export const isPassing = ({ code }: RingraftError): boolean => passing.has(code);
+export const isPassing = ({ code }: RingraftError): boolean => resendableCodes.includes(code);

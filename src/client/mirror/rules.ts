@@ -6,7 +6,14 @@
  * Invariant: what an operator has configured on the mirror stays, unless the source has something else under the same
  * name.
  */
-import { isRingraftError, type Logger, messageOf, type RingraftError } from '../../base/index.js';
+import {
+  failoverCodes,
+  hasCode,
+  isRingraftError,
+  type Logger,
+  messageOf,
+  type RingraftError,
+} from '../../base/index.js';
 import {
   type BucketCommand,
   type BucketRules,
@@ -18,7 +25,7 @@ import {
   type NotedRules,
   rulesKeyOf,
 } from '../../protocol/wire/index.js';
-import { fetchBuckets, isPassing, runBucketCommand } from '../admin/index.js';
+import { fetchBuckets, runBucketCommand } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
 
 export const commandTimeoutMs = 10_000;
@@ -73,7 +80,7 @@ export function adoptionOrders(
   ];
 }
 
-const isRefusal = (error: unknown): error is RingraftError => !isPassing(error) && isRingraftError(error);
+const isRefusal = (error: unknown): error is RingraftError => !hasCode(error, failoverCodes) && isRingraftError(error);
 
 /**
  * Safe to repeat. Returns the manager's refusals, such as for a feature level that is too low. The other commands still

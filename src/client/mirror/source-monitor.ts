@@ -4,9 +4,15 @@
  *
  * Invariant: the link is recorded before it is checked. Otherwise the other mirrors of a cycle would not learn of it.
  */
-import { type Clock, isRingraftError, pauseUnlessAborted, RingraftError } from '../../base/index.js';
+import {
+  type Clock,
+  failoverCodes,
+  hasCode,
+  isRingraftError,
+  pauseUnlessAborted,
+  RingraftError,
+} from '../../base/index.js';
 import { linkKeyOf, mirrorsBucket, type SourceDescription } from '../../protocol/wire/index.js';
-import { isPassing } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
 import type { MirroredBucket } from './metadata-keys.js';
 import { confirmEveryMs, type Remote } from './remote-bucket.js';
@@ -38,7 +44,7 @@ export class SourceMonitor {
     try {
       return await this.describe();
     } catch (error) {
-      if (isPassing(error)) return undefined;
+      if (hasCode(error, failoverCodes)) return undefined;
       throw error;
     }
   }

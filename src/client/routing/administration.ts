@@ -3,10 +3,12 @@
 import {
   afterEffect,
   type Clock,
+  hasCode,
   isNodeId,
   isRingraftError,
   messageOf,
   type NodeId,
+  noResponseCodes,
   pause,
   RingraftError,
   systemShardId,
@@ -250,8 +252,7 @@ export class Administration {
       await this.ask(leader, request, Math.min(timeoutMs, transferAttemptMs));
       return undefined;
     } catch (error) {
-      const isPassing = ['NOT_LEADER', 'NO_LEADER', 'BUSY', 'UNREACHABLE', 'TIMEOUT'] as const;
-      if (isRingraftError(error) && isPassing.some((code) => isRingraftError(error, code))) return error;
+      if (hasCode(error, noResponseCodes, 'NOT_LEADER', 'NO_LEADER', 'BUSY')) return error;
       throw error;
     }
   }

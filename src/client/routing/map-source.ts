@@ -2,9 +2,9 @@
 import {
   Backoff,
   type Clock,
-  type ErrorCode,
   emptyBytes,
   errorCodes,
+  hasCode,
   isRingraftError,
   pause,
   RingraftError,
@@ -107,8 +107,7 @@ export class MapSource {
 }
 
 const isWorthRepeating = (error: unknown): boolean =>
-  isNoResponders(error) ||
-  ['TIMEOUT', 'BUSY', 'NO_LEADER', 'NOT_LEADER'].some((code) => isRingraftError(error, code as ErrorCode));
+  isNoResponders(error) || hasCode(error, ['TIMEOUT', 'BUSY', 'NO_LEADER', 'NOT_LEADER']);
 
 function explain(error: unknown, cluster: string, timeoutMs: number, stream: unknown, isIncomplete: boolean): unknown {
   const subject = mapSubject(cluster);

@@ -5,7 +5,7 @@
  * 1. No write is paused unless every position of the ring has a leader that has admitted the snapshot.
  * 2. No node is told to resume before all have captured their shards, and those shards cover the ring exactly once.
  */
-import { type BucketId, highest, isRingraftError, RingraftError } from '../../base/index.js';
+import { type BucketId, hasCode, highest, noResponseCodes, RingraftError } from '../../base/index.js';
 import {
   type CapturedShards,
   type ClusterMap,
@@ -98,7 +98,7 @@ export class SnapshotAttempt {
         if (firstGap(leaders.values()) === undefined) resolve([...leaders.values()]);
       };
       const onError = (error: unknown): void => {
-        if (!isRingraftError(error, 'TIMEOUT') && !isRingraftError(error, 'UNREACHABLE')) refusal ??= error;
+        if (!hasCode(error, noResponseCodes)) refusal ??= error;
       };
       void Promise.all([...this.involved].map((nodeId) => askOne(nodeId).catch(onError))).then(() =>
         reject(refusal ?? this.noLeaderAt(firstGap(leaders.values()) ?? 0)),

@@ -1,5 +1,5 @@
 /** Reads the retained versions of an ordered bucket from the leader of its shard. It needs an administrator's permissions. */
-import { type Clock, isRingraftError, orderedPrefix, pause, RingraftError } from '../../base/index.js';
+import { type Clock, hasCode, noResponseCodes, orderedPrefix, pause, RingraftError } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Inbox } from '../../protocol/transport/index.js';
 import {
@@ -39,7 +39,7 @@ async function ask(
     // Only an error is JSON.
     return message.payload[0] === leftBrace ? parseAnswer<never>(message) : decodeChangesAnswer(message.payload);
   } catch (error) {
-    if (isRingraftError(error, 'TIMEOUT') || isRingraftError(error, 'UNREACHABLE')) return undefined;
+    if (hasCode(error, noResponseCodes)) return undefined;
     throw error;
   }
 }

@@ -3,7 +3,7 @@
  * every request, and the client mistakes that acknowledgement for the response, since it arrives first.
  */
 import { type Clock, type Logger, messageOf } from '../../base/index.js';
-import type { Bus } from '../../protocol/transport/index.js';
+import { type Bus, type BusMessage, gather } from '../../protocol/transport/index.js';
 
 /** The node may lack permission for this subject. It then skips the check, and does not log the permission error. */
 export const streamNamesSubject = '$JS.API.STREAM.NAMES';
@@ -22,18 +22,15 @@ export function warnOfStreams(
 ): void {
   if (bus.keepsStreams !== true) return;
   for (const subject of subjects) {
-    const inbox = bus.newInbox();
-    const subscription = bus.subscribe('client', inbox, ({ payload, noResponders }) => {
-      try {
-        for (const stream of noResponders ? [] : namesIn(payload)) {
-          const what = `the JetStream stream ${stream} answers requests to ${subject} instead of the store`;
-          logger.warn({ stream, subject }, `${what}: remove these subjects from the stream`);
-        }
-      } catch (error) {
-        logger.debug({ error: messageOf(error) }, 'cannot read the list of JetStream streams');
+    const warn = ({ payload, noResponders }: BusMessage): void => {
+      for (const stream of noResponders ? [] : namesIn(payload)) {
+        const what = `the JetStream stream ${stream} answers requests to ${subject} instead of the store`;
+        logger.warn({ stream, subject }, `${what}: remove these subjects from the stream`);
       }
-    });
-    bus.publish('client', streamNamesSubject, Buffer.from(JSON.stringify({ subject })), { replyTo: inbox });
-    clock.after(timeoutMs, () => subscription.unsubscribe());
+    };
+    const payload = Buffer.from(JSON.stringify({ subject }));
+    gather(bus, clock, { subject: streamNamesSubject, payload, timeoutMs, ignoresDenial: true, parse: warn }).catch(
+      (error: unknown) => logger.debug({ error: messageOf(error) }, 'cannot read the list of JetStream streams'),
+    );
   }
 }

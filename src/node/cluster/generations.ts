@@ -6,8 +6,8 @@
  *
  * The subjects contain no cluster id, because a removed node may be of an older release. The map in a response has it.
  */
-import { type Clock, emptyBytes, type NodeId, pause, RingraftError, supports, type Timer } from '../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import { type Clock, emptyBytes, type NodeId, RingraftError, supports, type Timer } from '../../base/index.js';
+import { type Bus, type BusSubscription, gather } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
   clusterIdOf,
@@ -18,7 +18,6 @@ import {
   isForeignMap,
   isLowerRank,
   isSuperseded,
-  joiningParts,
   levelOf,
   type RecoveryRank,
   rankOf,
@@ -92,27 +91,23 @@ export class GenerationCheck {
   /** Returns a map of a later generation than `own`, or undefined if no node sent one in time. */
   async findLater(own: ClusterMap, onForeign?: (map: ClusterMap) => void): Promise<ClusterMap | undefined> {
     const { bus, clock } = this.parts;
-    const replyTo = bus.newInbox();
-    let later: ClusterMap | undefined;
-    let noResponders = 0;
-    let wake = (): void => {};
-    const hear = (message: BusMessage): void => {
-      if (message.noResponders) noResponders++;
-      const map = message.noResponders ? undefined : mapIn(message.payload);
-      if (map !== undefined && isSuperseded(own, map)) later ??= map;
-      if (map !== undefined && isForeignMap(map, clusterIdOf(own))) onForeign?.(map);
-      if (later !== undefined || noResponders >= noRespondersBelieved) wake();
-    };
-    const subscription = bus.subscribe('client', replyTo, joiningParts(hear));
-    const isKnown = new Promise<true>((resolve) => {
-      wake = () => resolve(true);
+    // Null stands for "no responders".
+    const responses = await gather(bus, clock, {
+      subject: generationSubject(own.cluster),
+      payload: encodeGeneration(own),
+      timeoutMs: maxWaitMs,
+      resendIntervalMs: askEveryMs,
+      joinsParts: true,
+      ignoresDenial: true,
+      parse: ({ payload, noResponders }) => {
+        if (noResponders) return null;
+        const map = mapIn(payload);
+        if (map !== undefined && isForeignMap(map, clusterIdOf(own))) onForeign?.(map);
+        return map !== undefined && isSuperseded(own, map) ? map : undefined;
+      },
+      waitMsAfter: (later, count) => (later !== null || count >= noRespondersBelieved ? 0 : undefined),
     });
-    for (let waitedMs = 0; waitedMs < maxWaitMs; waitedMs += askEveryMs) {
-      bus.publish('client', generationSubject(own.cluster), encodeGeneration(own), { replyTo });
-      if ((await Promise.race([isKnown, pause(clock, askEveryMs)])) === true) break;
-    }
-    subscription.unsubscribe();
-    return later;
+    return responses.at(-1) ?? undefined;
   }
 }
 

@@ -1,5 +1,13 @@
 /** Joining an existing cluster: a new node repeats its request to the manager until it is in the map. */
-import { type Clock, isRingraftError, type Logger, type NodeId, pause, RingraftError } from '../../base/index.js';
+import {
+  type Clock,
+  isRingraftError,
+  type Logger,
+  type NodeId,
+  noMajorityCodes,
+  pause,
+  RingraftError,
+} from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
@@ -118,6 +126,6 @@ function answerOf(payload: Buffer): ClusterMap | RingraftError | string {
   if (answer?.map !== undefined) return withWholeBuckets(answer.map as ClusterMap);
   if (answer?.error === undefined) return 'the manager gave an answer of another kind';
   const { code, message } = answer.error as ErrorBody;
-  const isTransient = ['NOT_LEADER', 'NO_LEADER', 'BUSY', 'TIMEOUT', 'NO_QUORUM'].includes(code);
+  const isTransient = [...noMajorityCodes, 'NOT_LEADER', 'BUSY'].includes(code);
   return isTransient ? message : new RingraftError(code, `the cluster refuses this node: ${message}`);
 }

@@ -7,13 +7,12 @@
  * 2. The cursor's `reading` always records the progress, so a page can end whenever its budget is spent, even without
  *    an event.
  */
-import { isRingraftError, keyAfter, RingraftError } from '../../base/index.js';
+import { hasCode, isRingraftError, keyAfter, RingraftError, unavailableCodes } from '../../base/index.js';
 import { onPassed, type ScanItem } from '../../client/core/index.js';
 import { placementBytes, ringHash } from '../../protocol/ring/index.js';
 import { KeyChange, type ShardChange } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
-import { isPassing } from './bucket-watch.js';
 import type { Cursor } from './cursor.js';
 import { isSelected } from './prefix-index.js';
 import { backfillKind, maxRecordsAPage, minReadMs } from './read-admission.js';
@@ -86,7 +85,7 @@ export class Backfill {
       try {
         return (await this.readRemovals(this.cursor.reading as Reading)) && (await this.readKeys());
       } catch (error) {
-        if (!isPassing(error)) throw error;
+        if (!hasCode(error, unavailableCodes)) throw error;
         if (!this.mayRepeat(error, giveUpMs)) return false;
       }
       await this.cursor.rest();

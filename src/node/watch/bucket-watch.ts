@@ -1,7 +1,7 @@
 /**
  * The state that all watchers of one bucket share on this node: the change feed, and the groups of waiting requests.
  */
-import { isRingraftError, type RingraftError, type ShardId } from '../../base/index.js';
+import type { RingraftError, ShardId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import { BucketFeed, type BucketFeedParts } from './bucket-feed.js';
@@ -85,9 +85,5 @@ export class BucketWatch {
     this.watcherGroups.end(reason);
   }
 }
-
-/** Whether the error is transient, so that a retry may reach the leader. */
-export const isPassing = (error: unknown): boolean =>
-  ['NO_LEADER', 'TIMEOUT', 'BUSY', 'UNREACHABLE', 'NO_QUORUM'].some((code) => isRingraftError(error, code as 'BUSY'));
 
 export type ShardAt = (ringPosition: number) => ShardId;

@@ -1,5 +1,4 @@
 export type { SiteDots } from '../leaderless/index.js';
-export { isPassing } from './bucket-watch.js';
 export type { OwnChanges } from './change-requests.js';
 export type { WatchQuery } from './cursor.js';
 export { hasSeen } from './leaderless-request.js';

@@ -9,12 +9,11 @@
  * 3. `isCaughtUp` is reported only if nothing is missing up to `since` and nothing newer was sent. The watcher then has
  *    a point-in-time state of each shard.
  */
-import { append, RingraftError, type Timer } from '../../base/index.js';
+import { append, hasCode, RingraftError, type Timer, unavailableCodes } from '../../base/index.js';
 import { KeyChange, type ShardChange, type ShardChanges } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
 import { Backfill } from './backfill.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
-import { isPassing } from './bucket-watch.js';
 import { Cursor, type CursorQuery, type WatchRequestParts } from './cursor.js';
 import { isSelected } from './prefix-index.js';
 import type { WatchAnswer } from './response-format.js';
@@ -363,7 +362,7 @@ export class WatchRequest {
     const read = watch.read(key, revision).then(
       () => true,
       (error: unknown) => {
-        if (isPassing(error)) return false;
+        if (hasCode(error, unavailableCodes)) return false;
         throw error;
       },
     );

@@ -5,17 +5,19 @@
 
 import {
   type BucketId,
+  hasCode,
   levelFor,
   lowest,
   RingraftError,
   type ShardId,
   supports,
   type Timer,
+  unavailableCodes,
 } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { type ClusterMap, leaderlessShards, type MapBucket, type ResetReason } from '../../protocol/wire/index.js';
 import { isLeaderless, type LeaderlessBucket, type WatchedReplicas } from '../leaderless/index.js';
-import { BucketWatch, isPassing, type ShardAt } from './bucket-watch.js';
+import { BucketWatch, type ShardAt } from './bucket-watch.js';
 import { ChangeRequests, type ChangeRequestsParts } from './change-requests.js';
 import type { ActiveWatchQuery, WatchQuery, WatchRequestParts } from './cursor.js';
 import { IdentityCheck, identityIn } from './identity-check.js';
@@ -286,7 +288,7 @@ export class Watches {
     } catch (error) {
       const leftMs = timeoutMs - (clock.nowMs() - beganMs);
       // The shards have been split or rolled back. Nothing has been sent yet, so the request starts over on a new feed.
-      if (woken === undefined && leftMs > 0 && isPassing(error) && this.isOutdated(watch)) {
+      if (woken === undefined && leftMs > 0 && hasCode(error, unavailableCodes) && this.isOutdated(watch)) {
         await this.serve(this.partsOf(watch.bucket), group, { ...asked, timeoutMs: leftMs });
       } else for (const { asker } of waiters) asker.fail(error);
     } finally {

@@ -9,6 +9,7 @@ import type { Bus, BusHeaders, BusMessage, BusSubscription } from './bus.js';
 type Waiting = {
   readonly subject: string;
   timer: Timer;
+  copyTimer?: Timer;
   /** The `happened` to report if the request gets no response. */
   readonly happened: Happened;
   readonly resolve: (message: BusMessage) => void;
@@ -94,8 +95,7 @@ export class Inbox {
     if (isParted) waiting.parts ??= new PartJoiner();
     const payload = waiting.parts === undefined ? message.payload : waiting.parts.take(message.payload);
     if (payload === undefined) return;
-    this.waiting.delete(subject);
-    waiting.timer.cancel();
+    this.remove(subject, waiting);
     if (message.noResponders) {
       const fields = { subject: waiting.subject, noResponders: true };
       waiting.reject(new RingraftError('UNREACHABLE', `nobody listens on ${waiting.subject}`, { fields }));
@@ -109,8 +109,7 @@ export class Inbox {
     const { subject } = error.fields;
     for (const [replyTo, waiting] of this.waiting) {
       if (subject !== ownSubject && subject !== waiting.subject) continue;
-      this.waiting.delete(replyTo);
-      waiting.timer.cancel();
+      this.remove(replyTo, waiting);
       // If only the reply subscription is denied, the request was still delivered.
       const happened = subject === ownSubject ? waiting.happened : 'no';
       const { code, message, fields } = error;
@@ -161,7 +160,7 @@ export class Inbox {
           waiting.timer = this.clock.after(Math.max(0, dueMs - this.clock.nowMs()), expire);
           return;
         }
-        this.waiting.delete(replyTo);
+        this.remove(replyTo, waiting);
         const { stream } = waiting;
         const isIncomplete = waiting.parts !== undefined;
         const also = stream === undefined ? '' : streamWords(stream, subject);
@@ -176,14 +175,12 @@ export class Inbox {
       this.waiting.set(replyTo, waiting);
       const headers = isOrder ? this.commandHeaders() : undefined;
       const send = (): void => {
-        if (!this.waiting.has(replyTo)) return;
+        if (copyIntervalMs !== undefined) waiting.copyTimer = this.clock.after(copyIntervalMs, sendCopy);
         try {
           for (const part of Buffer.isBuffer(payload) ? [payload] : payload)
             this.bus.publish('client', subject, part, { replyTo, ...(headers && { headers }) });
-          if (copyIntervalMs !== undefined) this.clock.after(copyIntervalMs, sendCopy);
         } catch (error) {
-          this.waiting.delete(replyTo);
-          waiting.timer.cancel();
+          this.remove(replyTo, waiting);
           reject(error);
         }
       };
@@ -198,10 +195,15 @@ export class Inbox {
     assert(!this.closed, 'an inbox closes once');
     this.closed = true;
     this.subscription.unsubscribe();
-    for (const { timer, happened, reject } of this.waiting.values()) {
-      timer.cancel();
-      reject(new RingraftError('CLOSED', 'the client was closed', { happened }));
+    for (const [replyTo, waiting] of this.waiting) {
+      this.remove(replyTo, waiting);
+      waiting.reject(new RingraftError('CLOSED', 'the client was closed', { happened: waiting.happened }));
     }
-    this.waiting.clear();
+  }
+
+  private remove(replyTo: string, { timer, copyTimer }: Waiting): void {
+    this.waiting.delete(replyTo);
+    timer.cancel();
+    copyTimer?.cancel();
   }
 }

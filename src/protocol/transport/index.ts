@@ -19,6 +19,7 @@ export type * from './movable-lane.js';
 export { connectNats, movableLanesOf, routeWatcherOf } from './nats-bus.js';
 export { formatHeaders } from './nats-headers.js';
 export { type NatsOptions, natsLogin, natsOptionNames } from './nats-options.js';
+export { gather, request } from './request-reply.js';
 export type { RouteWatch, WatchRoutes } from './route-watch.js';
 export { overlaps } from './subject-patterns.js';
 export { TrafficMeter } from './traffic-meter.js';

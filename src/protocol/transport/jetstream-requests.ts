@@ -1,6 +1,7 @@
 /** Requests to the API of real JetStream, and the messages that its consumers deliver. */
-import { type RingraftError, systemClock } from '../../base/index.js';
+import { systemClock } from '../../base/index.js';
 import type { Bus, BusMessage } from './bus.js';
+import { gather } from './request-reply.js';
 
 export const nanosPerMs = 1_000_000;
 
@@ -29,9 +30,8 @@ export function deliveryOf({ replyTo }: BusMessage): Delivery | undefined {
   };
 }
 
-/** A denial fails all requests in flight, so concurrent ones should have the same subject. */
 export class JetStreamRequests {
-  private readonly ends = new Set<(error?: RingraftError) => void>();
+  private readonly inFlight = new Set<AbortController>();
   readonly prefix: string;
 
   constructor(
@@ -39,14 +39,11 @@ export class JetStreamRequests {
     domain?: string,
   ) {
     this.prefix = domain === undefined ? '$JS.API' : `$JS.${domain}.API`;
-    bus.onError((_lane, error) => {
-      if (error.code === 'DENIED') for (const end of this.ends) end(error);
-    });
   }
 
   /** Ends the requests in flight as their timeouts would. */
   abandon(): void {
-    for (const end of this.ends) end();
+    for (const request of this.inFlight) request.abort();
   }
 
   /**
@@ -60,26 +57,15 @@ export class JetStreamRequests {
     isLast: (message: BusMessage, count: number) => boolean,
     quietMs?: number,
   ): Promise<readonly BusMessage[]> {
-    return new Promise((resolve, reject) => {
-      const messages: BusMessage[] = [];
-      const end = (error?: RingraftError): void => {
-        this.ends.delete(end);
-        timer.cancel();
-        subscription.unsubscribe();
-        if (error === undefined) resolve(messages);
-        else reject(error);
-      };
-      const replyTo = this.bus.newInbox();
-      const subscription = this.bus.subscribe('client', replyTo, (message) => {
-        if (isLast(message, messages.push(message))) end();
-        else if (quietMs !== undefined) {
-          timer.cancel();
-          timer = systemClock.after(quietMs, () => end());
-        }
-      });
-      let timer = systemClock.after(timeoutMs, () => end());
-      this.ends.add(end);
-      this.bus.publish('client', `${this.prefix}.${subject}`, Buffer.from(JSON.stringify(request) ?? ''), { replyTo });
-    });
+    const abandonment = new AbortController();
+    this.inFlight.add(abandonment);
+    return gather(this.bus, systemClock, {
+      subject: `${this.prefix}.${subject}`,
+      payload: Buffer.from(JSON.stringify(request) ?? ''),
+      timeoutMs,
+      signal: abandonment.signal,
+      parse: (message) => message,
+      waitMsAfter: (message, count) => (isLast(message, count) ? 0 : quietMs),
+    }).finally(() => this.inFlight.delete(abandonment));
   }
 }

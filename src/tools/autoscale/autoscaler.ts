@@ -9,8 +9,15 @@
  * 3. A drain starts only if there are more than the minimum number of nodes, and is cancelled if the remaining nodes
  *    turn out to be too few.
  */
-import { type Clock, formatDuration, isRingraftError, pauseUnlessAborted } from '../../base/index.js';
-import { isPassing, nodeIn } from '../../client/admin/index.js';
+import {
+  type Clock,
+  failoverCodes,
+  formatDuration,
+  hasCode,
+  isRingraftError,
+  pauseUnlessAborted,
+} from '../../base/index.js';
+import { nodeIn } from '../../client/admin/index.js';
 import type { ManagerRequest, NodeView } from '../../protocol/wire/index.js';
 import { adviceFor, obstacleToFewer, type Seen, upNodes } from './advice.js';
 import { hasSiblings, minNodesOf, nextStep, type Policy, type Step, stepWords } from './steps.js';
@@ -60,7 +67,7 @@ export class Autoscaler {
       try {
         await this.turn();
       } catch (error) {
-        if (!isPassing(error)) throw error;
+        if (!hasCode(error, failoverCodes)) throw error;
         this.wish = undefined;
         this.logState(`no answer from the cluster at the moment (${error.code})`);
       }

@@ -3,7 +3,16 @@
  * resumes after its last stored file.
  */
 import { gunzipSync } from 'node:zlib';
-import { type Clock, highest, isRingraftError, pause, RingraftError, type TokenBucket } from '../../base/index.js';
+import {
+  type Clock,
+  hasCode,
+  highest,
+  isRingraftError,
+  noResponseCodes,
+  pause,
+  RingraftError,
+  type TokenBucket,
+} from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { CheckpointPart, CheckpointPieceHead, DecidedAttempt } from '../../protocol/wire/index.js';
 import type { Storage } from '../backup-targets/index.js';
@@ -187,8 +196,7 @@ async function fetchPiece(
     } catch (error) {
       if (isRingraftError(error, 'NOT_FOUND')) throw new LostCheckpoint(nodeId, error);
       if (isRingraftError(error, 'CORRUPT')) throw new DamagedCheckpoint(error);
-      const isPassing = isRingraftError(error, 'TIMEOUT') || isRingraftError(error, 'UNREACHABLE');
-      if (!isPassing || signal.aborted) throw error;
+      if (!hasCode(error, noResponseCodes) || signal.aborted) throw error;
       if (clock.nowMs() >= untilMs) throw new LostCheckpoint(nodeId, error);
       await pause(clock, retryMs);
     }

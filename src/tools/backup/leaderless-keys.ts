@@ -2,7 +2,7 @@
  * Reads the keys of a leaderless bucket, merged from all replicas. This is not a snapshot: each key has the value that
  * it had when it was read.
  */
-import { isRingraftError, pause, RingraftError } from '../../base/index.js';
+import { hasCode, noResponseCodes, pause, RingraftError } from '../../base/index.js';
 import type { ShownBucket } from '../../client/admin/index.js';
 import { type CopyingParts, pieceIn, type Stream } from './copying.js';
 
@@ -28,8 +28,7 @@ export const leaderlessStream = (
         onSilent(answer.piece.silent ?? []);
         return pieceIn(answer.piece, answer.lines);
       } catch (error) {
-        const isPassing = ['TIMEOUT', 'UNREACHABLE', 'NOT_FOUND'] as const;
-        if (!isPassing.some((code) => isRingraftError(error, code))) throw error;
+        if (!hasCode(error, noResponseCodes, 'NOT_FOUND')) throw error;
         failure = error;
       }
       await pause(clock, retryMs);

@@ -1,5 +1,5 @@
 /** Collects the results of replica comparisons (consistency checks) from the nodes that ran them. */
-import { highest, isRingraftError, type NodeId, type ShardId } from '../../base/index.js';
+import { hasCode, highest, isRingraftError, type NodeId, noResponseCodes, type ShardId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import {
   type ClusterMap,
@@ -58,7 +58,7 @@ export async function fetchComparisons(
     try {
       return await client.comparisons(node, Math.min(maxAnswerMs, timeoutMs), led, leaderless);
     } catch (error) {
-      const isAway = isRingraftError(error, 'UNREACHABLE') || isRingraftError(error, 'TIMEOUT');
+      const isAway = hasCode(error, noResponseCodes);
       if (isAway || (!isOrder && isRingraftError(error, 'BAD_REQUEST'))) return undefined;
       throw error;
     }

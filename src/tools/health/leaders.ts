@@ -1,5 +1,5 @@
 /** Finds the leaders of all shards. A single node knows only the leaders of the shards that it has a replica of. */
-import { isRingraftError, type NodeId } from '../../base/index.js';
+import { hasCode, type NodeId, noResponseCodes } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMapAnswer } from '../../protocol/wire/index.js';
 
@@ -14,7 +14,7 @@ export async function mapWithLeaders(client: RingraftClient, timeoutMs: number):
         const { shards } = await client.nodeStatus(id, timeoutMs);
         for (const shard of shards) if (shard.role === 'leader') leading.set(shard.shardId, id);
       } catch (error) {
-        if (!isRingraftError(error, 'UNREACHABLE') && !isRingraftError(error, 'TIMEOUT')) throw error;
+        if (!hasCode(error, noResponseCodes)) throw error;
       }
     }),
   );

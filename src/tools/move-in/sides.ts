@@ -1,6 +1,6 @@
 /** The two buckets of a move, as the copy and the comparison read and write them. Every call is retried while that may help. */
-import { type Clock, isRingraftError, pause, RingraftError } from '../../base/index.js';
-import { type RingraftClient, type Settled } from '../../client/core/index.js';
+import { type Clock, hasCode, isRingraftError, pause, RingraftError, unavailableCodes } from '../../base/index.js';
+import type { RingraftClient, Settled } from '../../client/core/index.js';
 import { orderedCallsOf, type Trim } from '../../client/routing/index.js';
 import type { JetStreamInfo, JetStreamStream } from '../../protocol/transport/index.js';
 import { type BucketHead, KeyChange, type MapBucket, type VersionPage } from '../../protocol/wire/index.js';
@@ -28,9 +28,7 @@ const maxEmptyReads = 5;
 const maxPageVersions = 4096;
 
 /** A replay and a trim may be repeated even if their outcome is unknown. */
-const isPassing = (error: unknown): error is RingraftError =>
-  isRingraftError(error) &&
-  ['TIMEOUT', 'UNREACHABLE', 'NO_LEADER', 'NO_QUORUM', 'BUSY', 'SESSION_EXPIRED'].includes(error.code);
+const isRetryable = (error: unknown): error is RingraftError => hasCode(error, unavailableCodes, 'SESSION_EXPIRED');
 
 export class Sides {
   private readonly translation: Translation;
@@ -51,7 +49,7 @@ export class Sides {
       try {
         return await call();
       } catch (error) {
-        if (!isPassing(error) || clock.nowMs() - (failedMs ?? clock.nowMs()) > stallMs()) throw error;
+        if (!isRetryable(error) || clock.nowMs() - (failedMs ?? clock.nowMs()) > stallMs()) throw error;
         if (failedMs === undefined) onRetry(error);
         failedMs ??= clock.nowMs();
       }
@@ -108,7 +106,7 @@ export class Sides {
       const count = outcomes.findIndex(({ ok }) => !ok);
       const failed = outcomes[count];
       if (failed?.ok !== false) return { count: versions.length };
-      if (!isPassing(failed.error)) return { count, error: failed.error };
+      if (!isRetryable(failed.error)) return { count, error: failed.error };
       if (count === 0) throw failed.error;
       return { count };
     });

@@ -2,9 +2,11 @@
 import {
   Backoff,
   type Clock,
+  hasCode,
   isRingraftError,
   levelFor,
   type NodeId,
+  noResponseCodes,
   pause,
   RingraftError,
   supports,
@@ -42,9 +44,6 @@ export type Survey = {
   readonly survivors: readonly Survivor[];
 };
 
-const isSilence = (error: unknown): boolean =>
-  isRingraftError(error, 'TIMEOUT') || isRingraftError(error, 'UNREACHABLE');
-
 /** Retries the request while the node is unreachable or busy. Every step of a recovery is idempotent. */
 export async function askSurvivor(
   { client, clock, signal, timeoutMs }: SurveyParts,
@@ -57,10 +56,9 @@ export async function askSurvivor(
     try {
       return await client.askForRecovery(nodeId, request, new Backoff(attemptMs, timeoutMs).delayMs(retries));
     } catch (error) {
-      const isPassing = isSilence(error) || isRingraftError(error, 'BUSY') || isRingraftError(error, 'NO_LEADER');
-      if (!isPassing) throw error;
+      if (!hasCode(error, noResponseCodes, 'BUSY', 'NO_LEADER')) throw error;
       if (clock.nowMs() < deadlineMs) await pause(clock, pauseMs);
-      else if (!isSilence(error)) throw error;
+      else if (!hasCode(error, noResponseCodes)) throw error;
       else
         throw new RingraftError('UNREACHABLE', `${nodeId} does not answer: start it, or add it to --lost`, {
           cause: error,
@@ -78,7 +76,7 @@ export async function checkSilent({ client }: SurveyParts, lost: readonly NodeId
         return true;
       } catch (error) {
         if (isRingraftError(error, 'CLOSED')) throw error;
-        if (!isSilence(error)) return true;
+        if (!hasCode(error, noResponseCodes)) return true;
       }
     }
     return false;

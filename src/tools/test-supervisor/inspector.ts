@@ -5,14 +5,13 @@ import { fetchMap } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { ClusterHealth } from '../../protocol/health/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import type { Bus } from '../../protocol/transport/index.js';
+import { type Bus, request } from '../../protocol/transport/index.js';
 import {
   type AdminRequest,
   adminSubject,
   allShards,
   type ClusterMap,
   isKeptUnique,
-  joiningParts,
   levelOf,
   liveBucket,
   type NodeStatus,
@@ -102,26 +101,15 @@ export class Inspector {
   }
 
   /** The node's own copy of the cluster map. */
-  private mapAt(node: string): Promise<ClusterMap> {
-    const request: AdminRequest = { op: 'map' };
-    const replyTo = this.bus.newInbox();
-    return new Promise((resolve, reject) => {
-      const settle = (map: ClusterMap | undefined): void => {
-        timer.cancel();
-        subscription.unsubscribe();
-        if (map === undefined) reject(new RingraftError('UNREACHABLE', `node ${node} does not respond`));
-        else resolve(map);
-      };
-      const timer = systemClock.after(requestTimeoutMs, () => settle(undefined));
-      const subscription = this.bus.subscribe(
-        'client',
-        replyTo,
-        joiningParts(({ payload, noResponders }) =>
-          settle(noResponders ? undefined : (JSON.parse(payload.toString()) as { readonly map?: ClusterMap }).map),
-        ),
-      );
-      const subject = adminSubject(clusterName, node as NodeId);
-      this.bus.publish('client', subject, Buffer.from(JSON.stringify(request)), { replyTo });
+  private async mapAt(node: string): Promise<ClusterMap> {
+    const response = await request(this.bus, systemClock, {
+      subject: adminSubject(clusterName, node as NodeId),
+      payload: Buffer.from(JSON.stringify({ op: 'map' } satisfies AdminRequest)),
+      timeoutMs: requestTimeoutMs,
+      joinsParts: true,
     });
+    const map = response && (JSON.parse(response.toString()) as { readonly map?: ClusterMap }).map;
+    if (map === undefined) throw new RingraftError('UNREACHABLE', `node ${node} does not respond`);
+    return map;
   }
 }

@@ -1,5 +1,4 @@
-import { pause, RingraftError, systemClock } from '../../base/index.js';
-import { isPassing } from '../../client/admin/index.js';
+import { failoverCodes, hasCode, pause, RingraftError, systemClock } from '../../base/index.js';
 
 /** The limit of every wait and admin command. It is generous, because tests often run on overloaded machines. */
 export const timeoutMs = 60_000;
@@ -18,7 +17,7 @@ export async function until<T>(what: string, look: () => Promise<T | undefined>,
       const found = await look();
       if (found !== undefined) return found;
     } catch (error) {
-      if (!isPassing(error)) throw error;
+      if (!hasCode(error, failoverCodes)) throw error;
       reason = `: ${error.message}`;
     }
     const waitedMs = systemClock.nowMs() - startedMs;

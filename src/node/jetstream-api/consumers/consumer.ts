@@ -6,9 +6,16 @@
  * 2. A consumer holds one page, and at most one window of its messages is unread by the server.
  * 3. If messages may have been lost, the consumer ends, and makes the client create a new one.
  */
-import { type Clock, emptyBytes, isRingraftError, type Logger, pause } from '../../../base/index.js';
+import {
+  type Clock,
+  emptyBytes,
+  hasCode,
+  isRingraftError,
+  type Logger,
+  pause,
+  unavailableCodes,
+} from '../../../base/index.js';
 import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
-import { isPassing } from '../../watch/index.js';
 import { statusLineOf } from '../answers.js';
 import { unsendableWords } from '../messages.js';
 import { nanosecondsAt, streamOf, subjectOf, unknownTime } from '../streams.js';
@@ -155,7 +162,7 @@ export abstract class Consumer {
       return entries ?? [];
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      if (isPassing(error) && !this.hasEnded) await pause(this.parts.clock, retryMs);
+      if (hasCode(error, unavailableCodes) && !this.hasEnded) await pause(this.parts.clock, retryMs);
       else if (error.code === 'NOT_FOUND') this.end('bucketRemoved');
       else if (error.code === 'TOO_LARGE') this.endAsTooLarge(error.message);
       else if (!this.hasEnded) {

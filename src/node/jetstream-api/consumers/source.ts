@@ -8,10 +8,19 @@
  * 3. The revisions of a key's puts never decrease, and its last state is always returned.
  * 4. Nothing is returned once the bucket's name belongs to another bucket, or to none.
  */
-import { append, type Clock, isRingraftError, type Logger, pause, RingraftError } from '../../../base/index.js';
+import {
+  append,
+  type Clock,
+  hasCode,
+  isRingraftError,
+  type Logger,
+  pause,
+  RingraftError,
+  unavailableCodes,
+} from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import { isPassing, type RetainedRemovals, type Selection, type Watches } from '../../watch/index.js';
+import type { RetainedRemovals, Selection, Watches } from '../../watch/index.js';
 import type { Budget } from './budget.js';
 import { type Entry, entryOf, isDeliverable, type Page, pageBytes, pages, sizeOf } from './entries.js';
 import { Listing } from './listing.js';
@@ -106,7 +115,7 @@ export class EntrySource {
       try {
         return await step(this.leftMs());
       } catch (error) {
-        if (!isPassing(error) || clock.nowMs() + retryMs >= this.deadlineMs) throw error;
+        if (!hasCode(error, unavailableCodes) || clock.nowMs() + retryMs >= this.deadlineMs) throw error;
       }
       await pause(clock, retryMs);
     }

@@ -1,8 +1,8 @@
 /** kvctl autoscale: adds and removes nodes according to the load, by running shell commands that the user supplies. */
 
-import { isNodeId, isRingraftError, RingraftError } from '../../../base/index.js';
+import { failoverCodes, hasCode, isNodeId, isRingraftError, RingraftError } from '../../../base/index.js';
 import { formatTime, parseCount, parseDuration, parseZone } from '../../../base/text/index.js';
-import { fetchBucket, fetchMap, isPassing, order } from '../../../client/admin/index.js';
+import { fetchBucket, fetchMap, order } from '../../../client/admin/index.js';
 import { type Held, lock } from '../../../client/locks/index.js';
 import { shortfallText } from '../../../protocol/health/index.js';
 import {
@@ -143,7 +143,7 @@ async function acquireLock(context: Context): Promise<Held | undefined> {
       try {
         return await lock(await lockParts(context, lockName), lockName, { ttlMs: lockTtlMs, signal });
       } catch (error) {
-        if (!signal.aborted && !isPassing(error) && !isRingraftError(error, 'LEASE_OVER')) throw error;
+        if (!signal.aborted && !hasCode(error, failoverCodes) && !isRingraftError(error, 'LEASE_OVER')) throw error;
         await context.pause(retryMs);
       }
     }

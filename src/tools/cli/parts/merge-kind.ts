@@ -1,5 +1,6 @@
 /** Looks up the command's bucket and its merge kind. */
-import { isPassing } from '../../../client/admin/index.js';
+
+import { failoverCodes, hasCode } from '../../../base/index.js';
 import type { MapBucket, MergeKind } from '../../../protocol/wire/index.js';
 import type { Context } from '../frame/context.js';
 import { bucketFacts } from './bucket-facts.js';
@@ -12,7 +13,7 @@ export async function bucketOf(context: Context, key: Buffer | undefined): Promi
   try {
     return (await bucketFacts(context, context.args.bucket, key)).bucket;
   } catch (error) {
-    if (isPassing(error)) return undefined;
+    if (hasCode(error, failoverCodes)) return undefined;
     throw error;
   }
 }

@@ -10,9 +10,10 @@
 
 import {
   type Clock,
+  hasCode,
   highest,
-  isRingraftError,
   keyAfter,
+  noMajorityCodes,
   orderedPrefix,
   pause,
   RingraftError,
@@ -52,7 +53,6 @@ type Reading = { readonly bucket: Bucket; readonly options: ScanOptions };
 type Replica = ShardStatus & { readonly nodeId: string };
 
 const pollMs = 200;
-const replicaFailures = ['NO_LEADER', 'NO_QUORUM', 'TIMEOUT', 'BUSY', 'CORRUPT'] as const;
 
 const nodesOf = ({ replicas, leaving }: MapShard): string[] => [...replicas.map(({ nodeId }) => nodeId), ...leaving];
 
@@ -221,7 +221,7 @@ export class Survivors {
         yield item;
       }
     } catch (error) {
-      if (!isRingraftError(error) || !replicaFailures.some((code) => code === error.code)) throw error;
+      if (!hasCode(error, noMajorityCodes, 'BUSY', 'CORRUPT')) throw error;
       const rest = { bucket, options: last === undefined ? options : { ...options, gte: keyAfter(last) } };
       if (shards.length > 1) {
         // Retry each shard separately, so that one bad replica does not rule out the node's other replicas.

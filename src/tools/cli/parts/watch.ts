@@ -1,5 +1,6 @@
 /** The `--watch` option: prints a command's output once or repeatedly. */
-import { isPassing } from '../../../client/admin/index.js';
+
+import { failoverCodes, hasCode } from '../../../base/index.js';
 import { json, refreshMs, repeat, write } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
@@ -33,7 +34,7 @@ export function watch<T>(context: Context, { look, draw, data }: Watched<T>): Pr
       const found = await look(Math.min(refreshMs, context.timeoutMs));
       return isJson ? `${JSON.stringify(data(found))}\n` : draw(found);
     } catch (error) {
-      if (!isPassing(error)) throw error;
+      if (!hasCode(error, failoverCodes)) throw error;
       const { code, message, happened } = error;
       return isJson ? `${JSON.stringify({ error: { code, message, happened } })}\n` : `${code}: ${message}\n`;
     }

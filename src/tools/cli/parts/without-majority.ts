@@ -1,5 +1,5 @@
 /** Fallbacks and advice of read-only commands when shards have lost their majority. */
-import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { hasCode, noMajorityCodes, RingraftError } from '../../../base/index.js';
 import { fetchMap } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { type ClusterMap, withWholeBuckets } from '../../../protocol/wire/index.js';
@@ -7,8 +7,7 @@ import type { Command } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 
 /** Returns whether a read failed because no leader, or no replica, responded. */
-export const isUnanswered = (error: unknown): error is RingraftError =>
-  isRingraftError(error, 'NO_LEADER') || isRingraftError(error, 'NO_QUORUM') || isRingraftError(error, 'TIMEOUT');
+export const isUnanswered = (error: unknown): error is RingraftError => hasCode(error, noMajorityCodes);
 
 /** Appends advice to the error if a lost majority may have caused it. */
 export function withAdvice(error: unknown, advice: string): unknown {

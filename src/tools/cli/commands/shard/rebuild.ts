@@ -1,5 +1,5 @@
 /** kvctl shard rebuild: discards a replica and rebuilds it from the shard's leader. */
-import { isRingraftError, RingraftError } from '../../../../base/index.js';
+import { hasCode, noResponseCodes, RingraftError } from '../../../../base/index.js';
 import { formatCount, parseId } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ShardStatus } from '../../../../protocol/wire/index.js';
@@ -73,7 +73,7 @@ async function untilVoting(
       replica = await replicaOn(client, node, shard, leftMs);
     } catch (error) {
       // The node may be restarting. It resumes the rebuild afterwards.
-      if (!isRingraftError(error, 'UNREACHABLE') && !isRingraftError(error, 'TIMEOUT')) throw error;
+      if (!hasCode(error, noResponseCodes)) throw error;
     }
     const isDone = replica !== undefined && replica.replicaId !== oldId && isVoting(replica);
     show.line(isDone ? 'votes again' : phaseOf(replica), isDone ? '' : progressOf(replica));

@@ -13,10 +13,7 @@ export function captureBytes(given: Key, what: string): Buffer {
 /** Copies an object and the byte arrays among its properties. */
 export function captureFields<Fields extends object>(fields: Fields): Fields {
   const copy = { ...ownOptions(fields) } as Record<string, unknown>;
-  for (const name in copy) {
-    const value = copy[name];
-    if (ArrayBuffer.isView(value)) copy[name] = Buffer.from(asBuffer(value as Uint8Array));
-  }
+  for (const name in copy) copy[name] = copyIfBytes(copy[name]);
   return copy as Fields;
 }
 
@@ -26,3 +23,7 @@ export const captureTransaction = (request: TransactionRequest): TransactionRequ
   else: request.else?.map(captureFields),
   receipt: request.receipt && captureFields(request.receipt),
 });
+
+/** Copies bytes, and returns anything else as it is. */
+export const copyIfBytes = <Value>(value: Value): Value | Buffer =>
+  ArrayBuffer.isView(value) ? Buffer.from(asBuffer(value as unknown as Uint8Array)) : value;

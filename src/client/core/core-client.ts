@@ -10,7 +10,7 @@ import { KeyCall, type Settle } from './key-call.js';
 import { asData } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
 import type { Method } from './methods.js';
-import { toBytes } from './operation-builder.js';
+import { checkWellFormed, toBytes } from './operation-builder.js';
 import type { TraceSource } from './trace-source.js';
 import { checkTransaction } from './transactions/fields.js';
 import { TransactionCall } from './transactions/transaction-call.js';
@@ -56,6 +56,12 @@ export type CoreSettings = {
 
 type Options = ReadOptions & WriteOptions & Abortable;
 
+function checkNames({ field, lease, requestId }: Partial<Record<'field' | 'lease' | 'requestId', unknown>>): void {
+  if (typeof field === 'string') checkWellFormed(field, 'field');
+  if (typeof lease === 'string') checkWellFormed(lease, 'lease');
+  if (typeof requestId === 'string') checkWellFormed(requestId, 'request id');
+}
+
 export abstract class CoreClient extends ManyMethods {
   /** @internal */
   protected abstract readonly calls: CallSink;
@@ -97,6 +103,7 @@ export abstract class CoreClient extends ManyMethods {
   ): Promise<TransactionResult> {
     return new Promise((resolve, reject) => {
       const own: TransactionOptions & Abortable = { ...checkedOptions(options, transactionOptions) };
+      checkNames(own);
       checkTransaction(request, own.requestId);
       const captured = this.settings.copiesArguments ? captureTransaction(request) : request;
       this.submit(new TransactionCall(bucket, captured, own, this.timeoutOf(own), resolve, reject), own);
@@ -123,6 +130,7 @@ export abstract class CoreClient extends ManyMethods {
   private ownOptions(method: Method<unknown>, options: Options): Options {
     if (options === noOptions) return options;
     const checked = checkedOptions(options, method.options.either);
+    checkNames(checked);
     return this.settings.copiesArguments ? captureFields(checked) : checked;
   }
 

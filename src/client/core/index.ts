@@ -20,6 +20,7 @@ export { abortedError } from './calls/aborts.js';
 export { Call, type Cancellable, type KeyAccess, type Turn } from './calls/call.js';
 export { Fifo } from './calls/fifo.js';
 export { CallScheduler } from './calls/scheduler.js';
+export { captureBytes, copyIfBytes } from './capture.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';
 export { type Abortable, abortSignal, type CallSink, CoreClient, immediateCalls, orderedCalls } from './core-client.js';
 export { KeyCall } from './key-call.js';

@@ -1,5 +1,5 @@
 /** A single-key call with checked options and captured arguments. */
-import { OperationKind, type OperationResult } from '../../protocol/wire/index.js';
+import { ConsistencyLevel, OperationKind, type OperationResult } from '../../protocol/wire/index.js';
 import { Call, type KeyAccess } from './calls/call.js';
 import type { Method } from './methods.js';
 import type { ReadOptions, WriteOptions } from './types.js';
@@ -31,7 +31,7 @@ export class KeyCall extends Call {
     return !this.method.isRead;
   }
 
-  get access(): KeyAccess {
+  get access(): KeyAccess | readonly KeyAccess[] {
     return this;
   }
 
@@ -41,6 +41,15 @@ export class KeyCall extends Call {
 
   override get isUrgent(): boolean {
     return this.method.kind === OperationKind.RenewLease;
+  }
+
+  override get mayBeStale(): boolean {
+    const { consistency, available } = this.options;
+    return this.method.isRead && !this.method.isOfLease && !(consistency === 'linearizable' && available === false);
+  }
+
+  override unorderedCopy(): Call {
+    return new UnorderedRead(this);
   }
 
   /** Does nothing if the call is settled. */
@@ -57,5 +66,27 @@ export class KeyCall extends Call {
 
   protected reject(error: Error): void {
     this.onError(error, this.index);
+  }
+}
+
+const ignore = (): void => {};
+
+class UnorderedRead extends KeyCall {
+  constructor(private readonly read: KeyCall) {
+    super(read.method, read.bucket, read.key, read.value, read.options, read.timeoutMs, ignore, ignore);
+    this.traceparent = read.traceparent;
+  }
+
+  override get access(): readonly KeyAccess[] {
+    return [];
+  }
+
+  override succeed(result: OperationResult): void {
+    if (this.isSettled) return;
+    this.settle(undefined);
+    const { servedLevel, merged } = result;
+    if (merged.length === 0 && servedLevel !== ConsistencyLevel.One && servedLevel !== ConsistencyLevel.Quorum) return;
+    this.read.attempt?.cancel();
+    this.read.succeed({ ...result, maybeStale: true });
   }
 }

@@ -4,6 +4,7 @@
 import { checkedOptions, RingraftError } from '../../base/index.js';
 import { noOptions, wrongField } from './accepted-options.js';
 import { batchResult, valueIn } from './batch.js';
+import { captureBytes } from './capture.js';
 import { encodeChanges } from './edits.js';
 import { type Method, methods } from './methods.js';
 import { amountOf } from './operation-builder.js';
@@ -65,8 +66,7 @@ export abstract class KeyMethods {
 
   // Reads a key; undefined if it does not exist.
   //
-  // No method copies keys or values, so do not modify their bytes until the operation has settled. A returned value is
-  // a view into the response message: copy a small value if you keep it for long.
+  // A returned value is a view into the response message: copy a small value if you keep it for long.
   get(bucket: string, key: Key, options: ReadOptions = noOptions): Promise<GetResult | undefined> {
     return this.ask(methods.get, bucket, key, '', options);
   }
@@ -83,13 +83,14 @@ export abstract class KeyMethods {
 
   /** The retained versions of a key, oldest first, including deletions and expiries; undefined if there are none. */
   async history(bucket: string, key: Key, options: ReadOptions = noOptions): Promise<HistoryResult | undefined> {
-    const asked = checkedOptions(options, methods.history.options.either);
-    const newest = await this.ask(methods.history, bucket, key, '', asked);
+    const asked = { ...checkedOptions(options, methods.history.options.either) };
+    const ownKey = captureBytes(key, 'key');
+    const newest = await this.ask(methods.history, bucket, ownKey, '', asked);
     if (newest === undefined) return undefined;
     let { versions, more } = newest;
     while (more) {
       const revision = (versions[0]?.revision ?? 1) - 1;
-      const older = await this.ask(methods.history, bucket, key, '', { ...asked, revision });
+      const older = await this.ask(methods.history, bucket, ownKey, '', { ...asked, revision });
       versions = [...(older?.versions ?? []), ...versions];
       more = older?.more === true;
     }

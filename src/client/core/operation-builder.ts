@@ -22,8 +22,20 @@ import type { Key, ReadOptions, WriteOptions } from './types.js';
 
 const maxRequestIdLength = 256;
 
+/** UTF-8 would replace each lone surrogate by U+FFFD, so that different names became one. */
+export function checkWellFormed(name: string, what: string): void {
+  if (!/\p{Surrogate}/u.test(name)) return;
+  const message = `invalid ${what} ${JSON.stringify(name.slice(0, 80))}: it contains half of a surrogate pair`;
+  throw new RingraftError('BAD_REQUEST', message);
+}
+
+/** `what` is the noun for messages. Text other than a value must be well-formed. */
 export function toBytes(given: Key, what: string): Buffer {
-  if (typeof given === 'string') return Buffer.from(given);
+  if (typeof given === 'string') {
+    const bytes = Buffer.from(given);
+    if (bytes.length !== given.length && what !== 'value') checkWellFormed(given, what);
+    return bytes;
+  }
   if (ArrayBuffer.isView(given)) return asBuffer(given);
   throw new RingraftError('BAD_REQUEST', `a ${what} is text or bytes, not ${described(given)}`);
 }

@@ -17,7 +17,7 @@ import type {
   TouchResult,
   WriteOptions,
 } from '../core/index.js';
-import { checkedPair, checkList, toBytes } from '../core/index.js';
+import { checkedPair, checkList, copyIfBytes, toBytes } from '../core/index.js';
 import { type Elected, elect, type Held, KeptLease, leaderKey, lock, semaphore } from '../locks/index.js';
 import { listUnlessAborted, unlessAborted } from './aborting.js';
 import { encodedChanges } from './changes.js';
@@ -142,12 +142,13 @@ export class Bucket<Read, Write = Read, Key = string> {
    */
   async getMany(wanted: readonly Key[], options?: GetOptions): Promise<(Entry<Read, Key> | undefined)[]> {
     checkList(wanted);
-    const keys = wanted.map((key) => this.keyBytes(key));
+    const given = [...wanted];
+    const keys = given.map((key) => this.keyBytes(key));
     const outcomes = await this.read(options, (asked) => this.parts.keys.getMany(this.name, keys, asked));
     return outcomes.map((outcome, at) => {
       if (!outcome.ok) throw outcome.error;
       const { result } = outcome;
-      return result === undefined ? undefined : this.entryOf(wanted[at] as Key, result);
+      return result === undefined ? undefined : this.entryOf(given[at] as Key, result);
     });
   }
 
@@ -187,12 +188,15 @@ export class Bucket<Read, Write = Read, Key = string> {
     change: (value: Read, siblings: readonly Read[]) => Write | Promise<Write>,
     options: UpdateOptions<Read> = {},
   ): Promise<Changed<Write, Key>> {
+    const { keys, valueCodec } = this.parts;
+    const keyBytes = this.codecs.keyBytes(key);
     const parts: UpdateParts<Read, Write, Key> = {
       timeoutMs: this.parts.timeoutMs,
-      lookUp: (read) => this.read(read, (asked) => this.parts.keys.lookUp(this.name, this.keyBytes(key), asked)),
+      lookUp: (read) => this.read(read, (asked) => keys.lookUp(this.name, keyBytes, asked)),
       decode: (item) => this.entryOf(key, item),
-      put: (value, write) => this.put(key, value, write),
-      once: (requestId) => new UpdateOnce(this.parts.keys, this.coding, key, requestId),
+      put: (value, write) =>
+        this.write(write, known.store, (asked) => keys.put(this.name, keyBytes, valueCodec.encode(value), asked)),
+      once: (requestId) => new UpdateOnce(keys, { ...this.coding, keyBytes: () => keyBytes }, key, requestId),
     };
     return update(parts, key, change, options);
   }
@@ -294,13 +298,17 @@ export class Bucket<Read, Write = Read, Key = string> {
    */
   async putMany(pairs: Iterable<readonly [Key, Write]>, options?: PutOptions<Write>): Promise<PutResult[]> {
     const { keys, valueCodec } = this.parts;
+    const { requestId } = options ?? {};
     const outcomes = await this.write(options, known.store, (asked) => {
-      const raw = listOf(pairs, 'pairs')
-        .map(checkedPair)
-        .map(([key, value]) => [this.keyBytes(key), valueCodec.encode(value)] as const);
+      const raw = listOf(pairs, 'pairs', (pair) => {
+        const [key, value] = checkedPair(pair);
+        const encoded = valueCodec.encode(value);
+        // The client copies the values of an array before anything can change them.
+        return [copyIfBytes(this.keyBytes(key)), Array.isArray(pairs) ? encoded : copyIfBytes(encoded)] as const;
+      });
       return keys.putMany(this.name, raw, asked);
     });
-    return allOf(outcomes, options?.requestId);
+    return allOf(outcomes, requestId);
   }
 
   /**
@@ -308,11 +316,12 @@ export class Bucket<Read, Write = Read, Key = string> {
    * unless all succeed.
    */
   async deleteMany(wanted: Iterable<Key>, options?: DeleteOptions<Write>): Promise<DeleteResult[]> {
+    const { requestId } = options ?? {};
     const outcomes = await this.write(options, known.delete, (asked) => {
-      const raw = listOf(wanted, 'keys').map((key) => this.keyBytes(key));
+      const raw = listOf(wanted, 'keys', (key) => copyIfBytes(this.keyBytes(key)));
       return this.parts.keys.deleteMany(this.name, raw, asked);
     });
-    return allOf(outcomes, options?.requestId);
+    return allOf(outcomes, requestId);
   }
 
   /**

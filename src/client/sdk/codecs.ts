@@ -1,6 +1,7 @@
 /** Codecs convert a program's values, and keys, to and from bytes. */
 import { isUtf8 } from 'node:buffer';
-import { asBuffer, described, isRingraftError, messageOf, RingraftError, shownBytes } from '../../base/index.js';
+import { described, isRingraftError, messageOf, RingraftError, shownBytes } from '../../base/index.js';
+import { captureBytes } from '../core/index.js';
 
 export type Codec<Read, Write = Read> = {
   readonly encode: (value: Write) => string | Uint8Array;
@@ -80,8 +81,7 @@ export class Codecs<Value, Key> {
   }
 
   keyBytes(key: Key): Buffer {
-    const encoded = this.keyCodec.encode(key);
-    return typeof encoded === 'string' ? Buffer.from(encoded) : asBuffer(encoded);
+    return captureBytes(this.keyCodec.encode(key), 'key');
   }
 
   key(bytes: Buffer): Key {

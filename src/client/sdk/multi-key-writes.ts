@@ -25,12 +25,13 @@ const happenedOf = (outcome: object): unknown =>
   'error' in outcome && outcome.error instanceof RingraftError ? outcome.error.happened : 'unknown';
 
 /**
- * Converts an iterable to a list. It refuses text and bytes, which are iterable too, and other objects, which
+ * Encodes each item before it takes the next, because a generator may reuse it.
+ * It refuses text and bytes, which are iterable too, and other objects, which
  * `Array.from` would turn into an empty list.
  */
-export function listOf<Item>(items: Iterable<Item>, what: string): Item[] {
+export function listOf<Item, Encoded>(items: Iterable<Item>, what: string, encode: (item: Item) => Encoded): Encoded[] {
   const isIterable = typeof items === 'object' && items !== null && Symbol.iterator in items;
-  if (isIterable && !ArrayBuffer.isView(items)) return Array.from(items);
+  if (isIterable && !ArrayBuffer.isView(items)) return Array.from(items, encode);
   throw new RingraftError('BAD_REQUEST', `${what} are a list or another iterable, not ${described(items)}`);
 }
 

@@ -325,7 +325,7 @@ export function writeOptionsOf<Value>(
   if (options === undefined) return none;
   const { ifValue, ...others } = checkedOptions(options, kinds);
   if (ifValue === undefined) return translated(others);
-  return { ...translated(others), ifValue: toBytes(encode(ifValue), 'value of ifValue') };
+  return { ...translated(others), ifValue: toBytes(encode(ifValue), 'value') };
 }
 
 /** The `timeout` of a call as the option of the underlying clients. */

@@ -1,4 +1,5 @@
 /** `Store`: a program's connection to one cluster. */
+
 import {
   checkArgument,
   checkedOptions,
@@ -11,6 +12,7 @@ import {
 } from '../../base/index.js';
 import type { Watcher } from '../api/index.js';
 import type { KeyClient, RingraftClient } from '../core/index.js';
+import { copyIfBytes } from '../core/index.js';
 import { type BucketInfo, noAdministrator, StoreAdministration } from './administration.js';
 import { Bucket } from './bucket.js';
 import { bytes, type Codec, text } from './codecs.js';
@@ -38,9 +40,12 @@ const codec = optionKind<Codec<never>>(
   (value) => hasFunction(value, 'encode') || hasFunction(value, 'decode'),
 );
 
-/** Binds a codec's methods, because a bucket passes `encode` on as a function and a user's class needs its `this`. */
+/**
+ * Binds a codec's methods, because a bucket passes `encode` on as a function and a user's class needs its `this`. What a
+ * user's codec returns is copied, since it may encode every key and value into one buffer.
+ */
 const bound = (given: Codec<unknown>): Codec<unknown> => ({
-  encode: (value) => given.encode(value),
+  encode: given === bytes ? given.encode : (value) => copyIfBytes(given.encode(value)),
   decode: (stored) => given.decode(stored),
 });
 

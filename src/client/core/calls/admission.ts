@@ -131,9 +131,8 @@ export class Admission {
     return false;
   }
 
-  occupy(lane: Lane, call: Call, nowMs: number): void {
+  occupy(lane: Lane, call: Call): void {
     call.lane = lane;
-    call.admittedMs = nowMs;
     lane.inFlight++;
     lane.pool.inFlight++;
     lane.pool.admitted.add(call);

@@ -75,6 +75,16 @@ export abstract class Call {
     return false;
   }
 
+  /** Whether it is a read that might be served at a level that permits stale data (see `StaleReads`). */
+  get mayBeStale(): boolean {
+    return false;
+  }
+
+  /** For such a read: a call without an order, which settles this one if it is served at such a level. */
+  unorderedCopy(): Call | undefined {
+    return undefined;
+  }
+
   get isSettled(): boolean {
     return this.state === CallState.Settled;
   }

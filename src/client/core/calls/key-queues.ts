@@ -97,6 +97,15 @@ export class KeyQueues {
     return queuesOf(call).some((queue) => queue.head !== undefined);
   }
 
+  /** Whether a read waits for calls that have been in flight since `sinceMs`, or for other reads to let a write pass. */
+  isStuck(read: Call, sinceMs: number): boolean {
+    return queuesOf(read).some(({ exclusive }) => {
+      if (exclusive === undefined) return read.state === CallState.Queued;
+      const first = Array.isArray(exclusive) ? exclusive.find((call) => !call.isSettled) : exclusive;
+      return first?.state === CallState.Dispatched && first.admittedMs <= sinceMs;
+    });
+  }
+
   /** Starts the turns that `remove` has made possible. */
   advance(): void {
     while (this.changed.length > 0) {

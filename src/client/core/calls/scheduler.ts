@@ -23,6 +23,7 @@ import { abortedError, SignalListeners } from './aborts.js';
 import { Admission, type AdmissionDeps, bytesOf, type Lane } from './admission.js';
 import { type Call, type CallOwner, CallState, type Turn } from './call.js';
 import { KeyQueues } from './key-queues.js';
+import { StaleReads } from './stale-reads.js';
 
 export type SchedulerDeps = AdmissionDeps & {
   readonly random: Random;
@@ -38,6 +39,10 @@ export class CallScheduler implements CallOwner {
   private readonly admission: Admission;
   private readonly abandoned = new AbandonedWrites();
   private readonly signals = new SignalListeners((signal, calls) => this.abort(signal, calls));
+  private readonly staleReads = new StaleReads(
+    (read, sinceMs) => this.keys.isStuck(read, sinceMs),
+    (copy) => this.submit(copy),
+  );
   /** The calls that are not yet dispatched. Those of bulk groups are apart, because they have no deadline to check. */
   private readonly waiting = new LiveList<Call>();
   private readonly waitingInBulk = new LiveList<Call>();
@@ -83,6 +88,7 @@ export class CallScheduler implements CallOwner {
     const lane = this.freeLane;
     this.submitted = undefined;
     this.freeLane = undefined;
+    if (call.state === CallState.Queued && call.mayBeStale) this.staleReads.add(call, nowMs);
     if (lane === undefined) this.listOf(call).add(call);
     else {
       this.isBusy = true;
@@ -101,6 +107,7 @@ export class CallScheduler implements CallOwner {
     this.admission.release(call, error === undefined);
     this.keys.remove(call);
     call.state = CallState.Settled;
+    this.staleReads.onSettled(call);
     this.run();
   }
 
@@ -138,7 +145,8 @@ export class CallScheduler implements CallOwner {
     do this.keys.advance();
     while (this.admission.admitNext(this.admit));
     this.isBusy = false;
-    if (this.timer !== undefined || this.waiting.size + this.waitingInBulk.size === 0) return;
+    if (this.timer !== undefined || this.isClosed) return;
+    if (this.waiting.size + this.waitingInBulk.size === 0 && this.staleReads.isEmpty) return;
     this.timer = this.deps.clock.after(waitingSweepIntervalMs, this.sweep);
   }
 
@@ -166,13 +174,14 @@ export class CallScheduler implements CallOwner {
 
   private start(call: Call, nowMs: number): void {
     call.state = CallState.Dispatched;
+    call.admittedMs = nowMs;
     call.needsFence = this.abandoned.precedes(call);
     if (call.bulk !== undefined) call.deadlineMs = nowMs + call.timeoutMs;
   }
 
   private dispatch(lane: Lane, turn: Turn, last: Call, nowMs: number): void {
     const bytes = bytesOf(turn);
-    this.admission.occupy(lane, last, nowMs);
+    this.admission.occupy(lane, last);
     this.deps.dispatch(turn);
     if (!last.isSettled) lane.pool.link.add(bytes, nowMs);
   }
@@ -183,6 +192,7 @@ export class CallScheduler implements CallOwner {
     this.admission.sweep(nowMs);
     const expired = this.waiting.all.filter((call) => nowMs >= call.deadlineMs);
     this.failAll(expired, (call) => this.timeoutError(call));
+    this.staleReads.sweep(nowMs);
   };
 
   private timeoutError({ timeoutMs, state }: Call): RingraftError {

@@ -51,7 +51,7 @@ test('update writes the key that it has read, and getMany names the keys that it
   key.fill('x');
   list[0] = 'x';
   client.round();
-  await client.clock.turn();
+  await new Promise(setImmediate);
   t.deepEqual(sent(), ['a1']);
   t.is((await entries)[0]?.key, 'b');
 });

@@ -39,6 +39,7 @@ export * from './mirror-sources.js';
 export * from './mirrors.js';
 export * from './named-requests.js';
 export * from './operations.js';
+export * from './order-header.js';
 export * from './ordered.js';
 export * from './public-api.js';
 export * from './quotas.js';

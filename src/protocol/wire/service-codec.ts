@@ -8,6 +8,7 @@ import { decode } from './message-codec.js';
 const requests = {
   KvRequest: messages.KvRequest,
   KvBatchRequest: messages.KvBatchRequest,
+  KvKeyBatchRequest: messages.KvKeyBatchRequest,
   KvScanRequest: messages.KvScanRequest,
   KvFindRequest: messages.KvFindRequest,
   KvWatchRequest: messages.KvWatchRequest,
@@ -38,6 +39,7 @@ export const encodePublicAnswer = (name: PublicAnswerName, fields: object): Buff
 type Requests = {
   readonly KvRequest: messages.IKvRequest;
   readonly KvBatchRequest: messages.IKvBatchRequest;
+  readonly KvKeyBatchRequest: messages.IKvKeyBatchRequest;
   readonly KvScanRequest: messages.IKvScanRequest;
   readonly KvFindRequest: messages.IKvFindRequest;
   readonly KvWatchRequest: messages.IKvWatchRequest;

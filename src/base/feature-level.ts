@@ -154,6 +154,8 @@ export const featureLevels = {
   receivers: 16,
   /** A shard keeps a client's calls on one key in order, by key fences, predecessors and logged reads. */
   callOrder: 16,
+  /** The stored outcome of a transaction has a digest of the operations and keys that it belongs to. */
+  branchDigests: 16,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

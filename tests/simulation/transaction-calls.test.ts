@@ -4,66 +4,13 @@
  * Method: scenarios on a simulated node with four shards, each run through both the direct client and the application
  * client.
  */
-import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { isRingraftError, pause, randomBetween } from '../../src/base/index.js';
-import { connectRequests, type Watcher } from '../../src/client/api/index.js';
 import type { KeyClient, TransactionRequest } from '../../src/client/core/index.js';
-import { Bucket } from '../../src/client/sdk/bucket.js';
-import { json, type Transacting, type TransactionCallOptions, text } from '../../src/client/sdk/index.js';
-import { transact } from '../../src/client/sdk/transact.js';
+import type { Transacting, TransactionCallOptions } from '../../src/client/sdk/index.js';
 import { type MapShard, middleOf } from '../../src/protocol/wire/index.js';
-import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
-import { serve } from './scenario-service.js';
-
-const name = 'default';
-const timeoutMs = 20_000;
-
-function doorOf(s: ClusterScenario, keys: KeyClient) {
-  const { clock } = s.client.life;
-  const parts = { keys, watcher: {} as Watcher, timeoutMs, keyCodec: text };
-  const bucket = new Bucket(name, { ...parts, valueCodec: json<unknown>() });
-  const random = s.world.fork();
-  return {
-    ...{ s, keys, bucket, clock },
-    transact: <T>(work: (tx: Transacting) => Promise<T>, options: TransactionCallOptions = {}) =>
-      transact({ clock, random, keys, timeoutMs }, work, options),
-    values: async (...wanted: string[]) => (await bucket.getMany(wanted)).map((entry) => entry?.value),
-  };
-}
-
-type Door = ReturnType<typeof doorOf>;
-
-async function applicationOf(s: ClusterScenario): Promise<KeyClient> {
-  const { life } = s.client;
-  const { clock } = life;
-  for (const node of s.cluster.founders) await serve(s, node);
-  return connectRequests(s.cluster.network.connect('application', life), {
-    prefix: 'kv',
-    clock,
-    random: s.world.fork(),
-  });
-}
-
-function story(title: string, body: (t: ExecutionContext, door: Door) => Promise<void>): void {
-  for (const user of ['administrator', 'application']) {
-    test(
-      `${user}: ${title}`,
-      clusterScenario({ founders: 1, replication: 1, shards: 4, seeds: [1] }, async (t, s) => {
-        await s.begin();
-        await s.wait(body(t, doorOf(s, user === 'application' ? await applicationOf(s) : s.client.raw)));
-      }),
-    );
-  }
-}
-
-/** The result, or the error as plain data. */
-const ending = (call: () => unknown): Promise<unknown> =>
-  (async () => call())().catch((error: unknown) => {
-    if (!isRingraftError(error)) return String(error);
-    const { code, happened, message, fields } = error;
-    return { code, happened, message, fields };
-  });
+import { clusterScenario } from './cluster-scenario.js';
+import { applicationOf, createUniqueIndex, type Door, doorOf, ending, name, story } from './transaction-stories.js';
 
 story('the condition of any write decides whether the whole transaction is done', async (t, { bucket, values }) => {
   const writes = {
@@ -274,16 +221,6 @@ story('contending transactions do not delay those that share only their primary 
   await contending;
   t.true(besideMs < 3 * aloneMs, `${besideMs} ms against ${aloneMs}`);
 });
-
-async function createUniqueIndex({ s, clock }: Door): Promise<void> {
-  const index = { name, index: 'email' };
-  await s.client.raw.manage({ op: 'createIndex', ...index, on: '$.email', unique: true }, timeoutMs);
-  for (const unique of ['checking', 'kept'] as const) {
-    await pause(clock, 2000);
-    await s.client.raw.manage({ op: 'setUnique', ...index, unique }, timeoutMs);
-  }
-  await pause(clock, 2000);
-}
 
 test(
   'calls through both clients apply each request id once while shards split and their leaders crash',

@@ -162,6 +162,10 @@ export const stepReference = {
     const step = generated(messages.TransactionStep).decode(payload);
     return {
       ...named(step, stepFields),
+      ...named(
+        step,
+        ['thenDigest', 'elseDigest'].filter((field) => Object.hasOwn(step, field)),
+      ),
       home: step.home === null ? null : named(step.home, nameFields),
       comparisons: each(step.comparisons, [...nameFields, 'part', 'operator', 'revision', 'value', 'isNeeded']),
       thenDo: each(step.thenDo, workFields),
@@ -179,6 +183,7 @@ export const transactionAnswerReference = {
     const answer = generated(messages.TransactionAnswer).decode(payload);
     return {
       ...named(answer, ['status', 'attempt', 'branch', 'holds', 'timeMs', 'expiresAtMs']),
+      ...(Object.hasOwn(answer, 'digest') && { digest: answer.digest }),
       outcomes: outcomesOf(answer.outcomes),
       elseOutcomes: outcomesOf(answer.elseOutcomes),
     };

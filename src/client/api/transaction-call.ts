@@ -7,7 +7,6 @@ import { asBuffer, isRingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   encodePublicRequest,
-  type PublicKeyAnswer,
   type PublicKeyRequest,
   parseScope,
   scopeOfKeys,
@@ -16,9 +15,9 @@ import {
 import {
   checkTransaction,
   namedKeys,
+  outcomeOf,
   receiptProbe,
   type TransactionOptions,
-  type TransactionOutcome,
   type TransactionRequest,
   type TransactionResult,
   type TransactionWork,
@@ -184,19 +183,4 @@ export class TransactionCall implements ApiCall<TransactionResult> {
     const request = receiptProbe({ bucket: receipt.bucket ?? this.place.bucket, key: receipt.key });
     return new TransactionCall(this.place, request, { requestId: this.requestId }, parseScope(scope));
   }
-}
-
-function outcomeOf(work: TransactionWork, answer: PublicKeyAnswer, bucket: string): TransactionOutcome {
-  const { found, value, revision, expiresAtMs, number, bytes: length } = answer;
-  return {
-    bucket: work.bucket ?? bucket,
-    key: bytes(work.key),
-    op: work.op,
-    found: found ?? false,
-    ...(value == null ? {} : { value: asBuffer(value) }),
-    ...(revision == null ? {} : { revision }),
-    ...(expiresAtMs == null ? {} : { expiresAtMs }),
-    ...(number == null ? {} : { number }),
-    ...(length == null ? {} : { bytes: length }),
-  };
 }

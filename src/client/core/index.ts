@@ -90,17 +90,16 @@ export * from './transactions/fields.js';
 export {
   type BucketOf,
   conditionsOf,
-  errorOfOutcome,
   type KnownTransaction,
   keepsTtl,
   knownTransaction,
   namedKeys,
-  outcomeOf,
   receiptPlace,
   receiptProbe,
   ttlMsIn,
   type WriteCondition,
 } from './transactions/request.js';
+export { digestsOf, errorOfOutcome, outcomeOf, transactionResultOf } from './transactions/results.js';
 export { TransactionCall } from './transactions/transaction-call.js';
 export * from './transactions/types.js';
 export type { Transport } from './transport.js';

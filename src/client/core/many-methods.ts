@@ -12,6 +12,7 @@ import {
 import { KeyMethods } from './key-methods.js';
 import { type Method, methods } from './methods.js';
 import { toBytes } from './operation-builder.js';
+import { getTogether } from './transactions/get-together.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import type {
   BatchOperation,
@@ -34,17 +35,6 @@ export type ManyKeys = {
 
 const noValue = (): Key => '';
 
-const linearizable = { consistency: 'linearizable', maybeStale: false } as const;
-
-/** The result if both reads found the same revision. undefined: the key may have changed or been missing in between. */
-function sameValue(
-  first: Settled<GetResult | undefined> | undefined,
-  second: Settled<GetResult | undefined>,
-): GetResult | undefined {
-  if (!second.ok) throw second.error;
-  return first?.ok && first.result?.revision === second.result?.revision ? second.result : undefined;
-}
-
 export abstract class ManyMethods extends KeyMethods {
   protected abstract askMany<T>(
     method: Method<T>,
@@ -61,10 +51,6 @@ export abstract class ManyMethods extends KeyMethods {
     options?: TransactionOptions,
   ): Promise<TransactionResult>;
 
-  /**
-   * Reads several keys as of one moment. It reads them twice: a key with the same revision both times did not change in
-   * between. If any key changed or is missing, it reads them all in one transaction instead.
-   */
   async getTogether(
     bucket: string,
     keys: readonly Key[],
@@ -73,14 +59,12 @@ export abstract class ManyMethods extends KeyMethods {
     const { timeoutMs } = checkedMany(keys, options, togetherOptions);
     const timed = timeoutMs == null ? {} : { timeoutMs };
     const asked = { ...timed, consistency: 'linearizable', available: false } as const;
-    const [first, second] = [await this.getMany(bucket, keys, asked), await this.getMany(bucket, keys, asked)];
-    const stayed = second.map((outcome, at) => sameValue(first[at], outcome));
-    if (stayed.every((result) => result !== undefined)) return stayed;
-    const { results } = await this.transact(bucket, { do: keys.map((key) => ({ op: 'get', key })) }, timed);
-    return results.map(({ value, revision = 0, expiresAtMs }) =>
-      value === undefined
-        ? undefined
-        : { value, revision, ...linearizable, ...(expiresAtMs === undefined ? {} : { expiresAtMs }) },
+    return getTogether(
+      {
+        getMany: (some) => this.getMany(bucket, some, asked),
+        transact: (request) => this.transact(bucket, request, timed),
+      },
+      keys,
     );
   }
 

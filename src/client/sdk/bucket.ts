@@ -349,7 +349,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     const { valueCodec } = this.parts;
     return {
       name: this.name,
-      keyBytes: (key) => this.codecs.keyBytes(key),
+      keyBytes: (key) => Buffer.from(this.codecs.keyBytes(key)),
       valueBytes: (value) => Buffer.from(toBytes(valueCodec.encode(value), 'value')),
       value: (key, bytes) => this.valueOf(key, bytes),
     };

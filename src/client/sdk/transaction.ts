@@ -13,7 +13,7 @@ import {
   writeFieldsOf,
 } from './transaction-options.js';
 
-/** A bucket's name and its conversions of keys and values. */
+/** A bucket's name and its conversions of keys and values. The encoders return copies. */
 export type Coding<Read, Write, Key> = {
   readonly name: string;
   readonly keyBytes: (key: Key) => Buffer;
@@ -35,6 +35,9 @@ export type TransactionDone<Value, Key = string> = {
 };
 
 type Step<Key> = { readonly key: Key; readonly work: TransactionWork };
+
+const copyIfBytes = <T>(given: T): T =>
+  given instanceof Uint8Array ? (Uint8Array.prototype.slice.call(given) as T) : given;
 
 /** Builds a transaction call by call. Nothing is sent before `run`. */
 export class Transaction<Read, Write = Read, Key = string> {
@@ -76,7 +79,7 @@ export class Transaction<Read, Write = Read, Key = string> {
       const message = 'a `when` behind `otherwise` does not guard what follows it: give the write a condition instead';
       throw new RingraftError('BAD_REQUEST', message);
     }
-    this.branches[this.isElse ? 1 : 0].push({ key, work });
+    this.branches[this.isElse ? 1 : 0].push({ key: copyIfBytes(key), work });
     return this;
   }
 
@@ -106,7 +109,7 @@ export class Transaction<Read, Write = Read, Key = string> {
   append(key: Key, more: string | Uint8Array, options: TransactionWriteOptions<Write> = {}): this {
     const { keyBytes, valueBytes } = this.coding;
     const fields = writeFieldsOf(options, known.write, valueBytes);
-    return this.add(key, { op: 'append', key: keyBytes(key), value: more, ...fields });
+    return this.add(key, { op: 'append', key: keyBytes(key), value: copyIfBytes(more), ...fields });
   }
 
   /** Sets the key's TTL, counted from now. `'forever'` removes the TTL. */

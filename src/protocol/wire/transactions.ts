@@ -103,6 +103,8 @@ export type TransactionStep = {
   readonly branch: Branch;
   readonly attempts: readonly Buffer[];
   readonly maxJsonBytes: number;
+  readonly thenDigest?: number;
+  readonly elseDigest?: number;
 };
 
 export type TransactionAnswer = {
@@ -115,6 +117,8 @@ export type TransactionAnswer = {
   readonly holds: boolean;
   readonly timeMs: number;
   readonly expiresAtMs: number;
+  /** The digest of `branch` in the step that made the decision. */
+  readonly digest?: number;
 };
 
 /** The write that a branch will apply to a locked key. */

@@ -1,28 +1,26 @@
 /**
- * Converts a transaction request to its wire form, and outcomes back. The request must have passed `checkTransaction`.
+ * Converts a transaction request to its wire form. The request must have passed `checkTransaction`.
  */
 
-import { ConflictError, emptyBytes, RingraftError, storedKeyIn, userKeyOf } from '../../../base/index.js';
+import { emptyBytes, RingraftError, storedKeyIn, userKeyOf } from '../../../base/index.js';
 import {
   ComparedPart,
   type Comparison,
   ComparisonOperator,
-  codeOf,
   type KeyName,
   type MapBucket,
   nameOf,
   OperationKind,
   type OperationOutcome,
   okCode,
-  refusalWords,
   type TransactionOperation,
+  type TransactionStep,
 } from '../../../protocol/wire/index.js';
 import { keyBytes, toBytes } from '../operation-builder.js';
 import type { Key } from '../types.js';
 import type {
   ComparisonSign,
   TransactionComparison,
-  TransactionOutcome,
   TransactionReceipt,
   TransactionRequest,
   TransactionWork,
@@ -63,6 +61,8 @@ export type KnownTransaction = {
   readonly home: KeyName;
   /** The transaction is refused if the values that it reads take more bytes in JSON. Absent or 0: no limit. */
   readonly maxJsonBytes?: number;
+  /** Set if the outcome is stored under a request id. */
+  readonly digests?: Pick<TransactionStep, 'thenDigest' | 'elseDigest'>;
   /** An extra outcome that the primary shard records with those of the `then` branch. */
   readonly receipt?: OperationOutcome;
 };
@@ -184,33 +184,6 @@ export function conditionsOf(request: TransactionRequest, bucketOf: BucketOf): r
   for (const [place, work] of (request.do ?? []).entries()) add(work, place, 'then');
   for (const [place, work] of (request.else ?? []).entries()) add(work, place, 'else');
   return conditions;
-}
-
-/** Builds the public outcome of one operation. `bucket` is the bucket of the transaction. */
-export function outcomeOf(work: TransactionWork, outcome: OperationOutcome, bucket: string): TransactionOutcome {
-  const { found, value, revision, expiresAtMs, number } = outcome;
-  return {
-    bucket: work.bucket ?? bucket,
-    key: keyBytes(work.key),
-    op: work.op,
-    found,
-    ...(work.op === 'get' && found ? { value } : {}),
-    ...(revision > 0 ? { revision } : {}),
-    ...(expiresAtMs > 0 ? { expiresAtMs } : {}),
-    ...(number == null ? {} : { [work.op === 'append' ? 'bytes' : 'number']: number }),
-  };
-}
-
-/** The error for the operation that made the transaction impossible. */
-export function errorOfOutcome(work: TransactionWork | undefined, outcome: OperationOutcome): RingraftError {
-  const { code, place, revision } = outcome;
-  const which = work === undefined ? 'an operation' : `operation ${place + 1}, ${work.op} of ${keyBytes(work.key)}`;
-  if (codeOf(code) === 'CONFLICT') {
-    const found = revision === 0 ? 'the key is not there' : `the key has revision ${revision}`;
-    return new ConflictError(`${which}: the condition does not hold: ${found}; nothing was changed`, revision);
-  }
-  const message = `${which}: ${refusalWords(code) ?? codeOf(code)}; nothing was changed`;
-  return new RingraftError(code === okCode ? 'BAD_REQUEST' : (codeOf(code) ?? 'BAD_REQUEST'), message);
 }
 
 /**

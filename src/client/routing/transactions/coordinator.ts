@@ -198,7 +198,7 @@ export class Coordinator {
       const attempt = (ms: number) => this.attempt(transaction, own, others, request, turns, ms);
       return turns.isNeeded ? this.inTurn(transaction, request, turns, timeoutMs, attempt) : attempt(timeoutMs);
     }
-    const step = { kind: StepKind.Transact, ...own, maxJsonBytes };
+    const step = { kind: StepKind.Transact, ...own, ...transaction.digests, maxJsonBytes };
     const answer = answerIn(await commit(stepOperation(home, step, request ?? this.identityFor(own)), timeoutMs));
     // Aborted means that a split has put the keys into different shards.
     return answer.status === TransactionStatus.Aborted ? undefined : answer;
@@ -294,6 +294,7 @@ export class Coordinator {
         kind: StepKind.Decide,
         attempt,
         ...own,
+        ...transaction.digests,
         requestClient: request?.clientId ?? emptyBytes,
         requestSequence: request?.sequence ?? 0,
         notAfterMs: prepared.notAfterMs,

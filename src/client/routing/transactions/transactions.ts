@@ -9,11 +9,9 @@ import {
   supports,
 } from '../../../base/index.js';
 import {
-  Branch,
   type KeyName,
   levelOf,
   type MapBucket,
-  type OperationOutcome,
   scopeOfKeys,
   scopeText,
   type TransactionAnswer,
@@ -27,19 +25,19 @@ import {
   checkTransaction,
   conditionsOf,
   contentionBackoff,
-  errorOfOutcome,
+  digestsOf,
   identityOf,
   isGone,
+  type KnownTransaction,
   keepsTtl,
   knownTransaction,
   namedKeys,
-  outcomeOf,
   readOperation,
-  receiptPlace,
   transactionOptions,
+  transactionResultOf,
   type WriteCondition,
 } from '../../core/index.js';
-import { type BucketNames } from '../bucket-names.js';
+import type { BucketNames } from '../bucket-names.js';
 import { type LevelWait, lacksLevel } from '../feature-gates.js';
 import type { RoutingTable } from '../routing-table.js';
 import { isUnlookedForIn } from '../unique/writes.js';
@@ -68,7 +66,7 @@ type Attempt = {
   readonly requestId: string | undefined;
   readonly timeoutMs: number;
   readonly maxJsonBytes: number;
-  readonly scoped: Scoped;
+  readonly scoped: Scoped & Pick<KnownTransaction, 'digests'>;
 };
 
 const scopeWaitMs = 500;
@@ -99,17 +97,20 @@ export class Transactions {
     }
     const found = await this.findBuckets(bucket, request);
     const hasScope = found.size > 1 && requestId !== undefined && this.supports('scopedTransactions');
+    // The attempts that share a receipt may name different keys, and have no results.
+    const digests = requestId === undefined || request.receipt ? undefined : digestsOf({ bucket, request });
     const scoped = {
+      ...(digests && this.supports('branchDigests') && { digests }),
       ...(hasScope && { scope: scopeText(scopeOfKeys(namedKeys(request, bucket))) }),
       ...(allowed && { allowed }),
     };
     const attempt = async (buckets: FoundBuckets): Promise<TransactionResult> => {
       for (const one of buckets.values()) this.parts.buckets.checkHistory(one);
       const bucketOf: BucketOf = (name = bucket) => buckets.get(name) as MapBucket;
-      return resultOf(
+      return transactionResultOf(
         await this.runIn(bucketOf, request, { requestId, timeoutMs, maxJsonBytes, scoped }).catch(deadline.rethrow),
-        request,
-        bucket,
+        { bucket, request },
+        digests,
       );
     };
     try {
@@ -218,33 +219,3 @@ export class Transactions {
 
 const areSame = (some: readonly FailedCondition[], others: readonly FailedCondition[]): boolean =>
   some.length === others.length && some.every(({ place }, at) => place === others[at]?.place);
-
-const ofAnother = (): RingraftError =>
-  new RingraftError('BAD_REQUEST', 'the request id was that of another transaction', { happened: 'no' });
-
-/** Throws if an operation of the chosen branch was impossible. */
-function resultOf(answer: TransactionAnswer, request: TransactionRequest, bucket: string): TransactionResult {
-  const { status, branch, outcomes } = answer;
-  if (status === TransactionStatus.Outdated) return { succeeded: false, results: [] };
-  // The shard has recorded the outcome of a single write under this request id.
-  if (branch === Branch.None) throw new RingraftError('BAD_REQUEST', 'the request id was that of a single write');
-  const succeeded = branch === Branch.Then;
-  const asked = (succeeded ? request.do : request.else) ?? [];
-  if (status === TransactionStatus.Impossible) {
-    const [impossible] = outcomes as readonly [OperationOutcome];
-    throw errorOfOutcome(asked[impossible.place], impossible);
-  }
-  const byPlace = new Map(outcomes.map((outcome) => [outcome.place, outcome]));
-  const receipt = byPlace.get(receiptPlace)?.value;
-  if ((receipt === undefined) !== (request.receipt === undefined)) throw ofAnother();
-  if (receipt !== undefined) {
-    const receiptRevision = byPlace.get(0)?.revision ?? 0;
-    return { succeeded, results: [], receipt, ...(receiptRevision > 0 && { receiptRevision }) };
-  }
-  const results = asked.map((work, place) => {
-    const outcome = byPlace.get(place);
-    if (outcome === undefined) throw ofAnother();
-    return outcomeOf(work, outcome, bucket);
-  });
-  return { succeeded, results };
-}

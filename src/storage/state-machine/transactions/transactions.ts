@@ -207,15 +207,17 @@ export class TransactionParticipant {
     others: readonly OperationOutcome[],
   ): Outcome {
     const { attempt } = step;
+    const given = branch === Branch.Then ? step.thenDigest : step.elseDigest;
+    const digest = supports(shard.featureLevel, 'branchDigests') ? given : undefined;
     const all = others.length === 0 ? outcomes : [...outcomes, ...others].sort((one, other) => one.place - other.place);
     const impossible = all.find(({ code }) => code !== okCode);
     if (impossible !== undefined) {
-      return answered(TransactionStatus.Impossible, attempt, branch, [impossible]);
+      return answered(TransactionStatus.Impossible, attempt, branch, [impossible], digest);
     }
     // Only values can make the response too large.
     if (all.some(({ value }) => value.length > 0)) {
       const longest = all.map((outcome) => ({ ...outcome, revision: longestRevision }));
-      if (!fits(answered(TransactionStatus.Done, attempt, branch, longest), command))
+      if (!fits(answered(TransactionStatus.Done, attempt, branch, longest, digest), command))
         return refused(tooLarge, undefined);
       const isLimited = step.maxJsonBytes > 0 && supports(shard.featureLevel, 'jsonLimits');
       if (isLimited && !fitAsJson(all, step.maxJsonBytes)) return refused(tooLarge, undefined);
@@ -224,7 +226,7 @@ export class TransactionParticipant {
       change.outcome.revision = carryOut(this.writer, shard, change, change.plan, change.held);
     }
     if (step.kind === StepKind.Decide) keepDecision(shard, command, step, branch);
-    return answered(TransactionStatus.Done, attempt, branch, all);
+    return answered(TransactionStatus.Done, attempt, branch, all, digest);
   }
 
   /**
@@ -271,8 +273,19 @@ const answered = (
   attempt: Buffer,
   branch: Branch = Branch.None,
   outcomes = noOutcomes,
+  digest = 0,
 ): Outcome =>
-  outcomeOf({ status, attempt, branch, outcomes, elseOutcomes: noOutcomes, holds: false, timeMs: 0, expiresAtMs: 0 });
+  outcomeOf({
+    status,
+    attempt,
+    branch,
+    outcomes,
+    elseOutcomes: noOutcomes,
+    holds: false,
+    timeMs: 0,
+    expiresAtMs: 0,
+    digest,
+  });
 
 const fits = ({ oldValue = emptyBytes }: Outcome, { maxOldValueBytes }: Command): boolean =>
   oldValue.length <= maxOldValueBytes;

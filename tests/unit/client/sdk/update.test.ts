@@ -2,7 +2,7 @@
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { TransactionRequest } from '../../../../src/client/core/index.js';
-import { errorOfOutcome } from '../../../../src/client/core/transactions/request.js';
+import { errorOfOutcome } from '../../../../src/client/core/transactions/results.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { text } from '../../../../src/client/sdk/index.js';
 import { codeNumber } from '../../../../src/protocol/wire/index.js';

@@ -1,0 +1,63 @@
+/**
+ * Goal: every result of a transaction or of `getTogether` belongs to the keys and values of its own call.
+ * Method: scenarios on a simulated node, through both transports.
+ */
+import type { KeyClient } from '../../src/client/core/index.js';
+import { Bucket } from '../../src/client/sdk/bucket.js';
+import { bytes, text } from '../../src/client/sdk/index.js';
+import { ending, name, story } from './transaction-stories.js';
+
+const ofAnother = { code: 'BAD_REQUEST', happened: 'no', message: 'the request id was that of another transaction' };
+
+story('a request id is refused with other keys or operations than it was stored with', async (t, door) => {
+  const { bucket, values } = door;
+  // With the tag, all keys are in one shard.
+  for (const tag of ['{t}', '']) {
+    const [taken, first, second] = [`${tag}a`, `${tag}b`, `${tag}c`];
+    await Promise.all([bucket.put(first, 1), bucket.put(second, 2)]);
+    const begin = () => bucket.transaction().incr(taken).get(`${tag}d`);
+    const take = (key: string) => begin().get(key).delete(key).run({ requestId: 'take' });
+    const result = await take(first);
+    t.like(await ending(() => take(second)), ofAnother);
+    t.like(await ending(() => begin().get(first).incr(first).run({ requestId: 'take' })), ofAnother);
+    t.deepEqual(await take(first), result);
+    const claim = (key: string) => ending(() => begin().put(key, 0, { ifAbsent: true }).run({ requestId: 'claim' }));
+    t.like(await claim(second), { code: 'CONFLICT' });
+    t.like(await claim(first), ofAnother);
+    t.deepEqual(await values(taken, first, second), [1, undefined, 2]);
+  }
+});
+
+story('a retry may differ in its values, its comparisons and the branch that did not run', async (t, { bucket }) => {
+  const run = (key: string) =>
+    bucket.transaction().when(key, { revision: 0 }).put('a', key).otherwise().get(key).run({ requestId: 'id' });
+  t.deepEqual(await run('b'), await run('c'));
+});
+
+const withBinaryKeys = (keys: KeyClient) =>
+  new Bucket(name, { keys, watcher: undefined as never, timeoutMs: 5000, keyCodec: bytes, valueCodec: text });
+
+story('a buffer may be reused as soon as a step has been added', async (t, { keys, transact, values }) => {
+  const bucket = withBinaryKeys(keys);
+  const buffer = Buffer.alloc(1);
+  const transaction = bucket.transaction();
+  for (const digit of '12') transaction.append(buffer.fill(digit), buffer);
+  const { results } = await transaction.run();
+  t.is(results.map(({ key }) => key).join(), '1,2');
+  await transact(async (tx) => {
+    for (const digit of '34') tx.put(bucket, buffer.fill(digit), digit);
+  });
+  t.deepEqual(await values(...'1234'), [1, 2, 3, 4]);
+});
+
+story('getTogether reads more keys than a transaction can, also if some are missing', async (t, { bucket }) => {
+  const keys = Array.from({ length: 200 }, (_, at) => `seat${at}`);
+  await bucket.putMany(keys.map((key) => [key, key]));
+  for (const missing of [0, 1, 128]) {
+    await bucket.deleteMany(keys.slice(0, missing));
+    t.deepEqual(
+      (await bucket.getTogether(keys)).map((entry) => entry?.value),
+      keys.map((key, at) => (at < missing ? undefined : key)),
+    );
+  }
+});

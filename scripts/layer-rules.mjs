@@ -370,7 +370,8 @@ export const rooms = {
   },
 };
 
-const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools|harness)\//.test(folder));
+/** A node has a client of its own in `client/routing`, without the queues of a program's client. */
+const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools\/|harness\/|client\/(direct|sdk)$)/.test(folder));
 
 /** Composition roots, which assemble a program, and the modules that each may import. */
 export const roots = {

@@ -14,7 +14,7 @@ import {
   systemRandom,
 } from '../base/index.js';
 import { connectForChanges, remoteOf } from '../client/connection/index.js';
-import { connectClient } from '../client/direct/index.js';
+import { connectNodeClient } from '../client/routing/index.js';
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
 import {
@@ -260,7 +260,7 @@ function checkMaxPayload(bus: Bus): void {
 function siblingOf(context: Context, { notebook }: Storage, bus: () => Bus): Sibling | undefined {
   const { first, flags, config, directoryLevel, clock, logger, stopping } = context;
   const clusterId = async () => directoryLevel.clusterId ?? clusterIdIn(firstDirectory(flags, config));
-  const connect = () => connectClient(bus(), { cluster: config.cluster, clock });
+  const connect = () => connectNodeClient(bus(), { cluster: config.cluster, clock });
   return first === undefined
     ? undefined
     : new Sibling({ clock, logger, stopping, connect, clusterId, notebook }, context);

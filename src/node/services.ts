@@ -10,8 +10,8 @@ import {
   type Random,
   retryUntilAvailable,
 } from '../base/index.js';
-import { connectClient } from '../client/direct/index.js';
 import { MirrorKeeper, type MirrorKeeperParts, OtherSites } from '../client/mirror/index.js';
+import { connectNodeClient } from '../client/routing/index.js';
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
 import type { Bus, LeafPort, WatchRoutes } from '../protocol/transport/index.js';
 import { type ServiceOptions, startService, usualLimits, warnOfStreams } from './api/index.js';
@@ -53,7 +53,7 @@ export type ServicesConfig = Pick<ClusterConfig, 'cluster' | 'subjectPrefix'> &
     readonly ownClient?: { readonly timeoutMs: number };
   };
 
-type Client = Awaited<ReturnType<typeof connectClient>>;
+type Client = Awaited<ReturnType<typeof connectNodeClient>>;
 
 export type Services = {
   /** The caller closes it after the host has stopped, because the host's transactions use it until then. */
@@ -109,7 +109,7 @@ function connectOwnClient(
   config: ServicesConfig,
 ) {
   const options = { ...config.ownClient, cluster: config.cluster, clock, random, door };
-  return retryUntilAvailable(() => connectClient(bus, options), {
+  return retryUntilAvailable(() => connectNodeClient(bus, options), {
     ...{ clock, logger, stopping },
     what: 'the cluster',
     isFinal: (error) => isRingraftError(error, 'CLOSED'),

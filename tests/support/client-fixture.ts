@@ -1,7 +1,8 @@
 /** A client, a cluster of fake nodes and a bus, all on one virtual clock. */
 import { nodeId, seededRandom } from '../../src/base/index.js';
-import { type ConnectOptions } from '../../src/client/core/index.js';
+import type { ConnectOptions } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
+import { connectNodeClient, type RoutingClient } from '../../src/client/routing/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import { FakeCluster } from './fake-cluster.js';
 import { LocalBus } from './local-bus.js';
@@ -11,7 +12,7 @@ export type Fixture = {
   readonly clock: VirtualClock;
   readonly bus: LocalBus;
   readonly cluster: FakeCluster;
-  readonly client: Awaited<ReturnType<typeof connectClient>>;
+  readonly client: RoutingClient;
 };
 
 export type FixtureOptions = Partial<ConnectOptions> & {
@@ -21,10 +22,12 @@ export type FixtureOptions = Partial<ConnectOptions> & {
   readonly seed?: number;
   /** The node in whose process the client runs. */
   readonly home?: string;
+  /** Whether it is a node's client instead of a program's. */
+  readonly isOfNode?: boolean;
 };
 
 export async function startFixture(options: FixtureOptions = {}): Promise<Fixture> {
-  const { nodes, shards, maxPayloadBytes, seed, home, ...clientOptions } = options;
+  const { nodes, shards, maxPayloadBytes, seed, home, isOfNode = home !== undefined, ...clientOptions } = options;
   const clock = new VirtualClock();
   const bus = new LocalBus(clock, maxPayloadBytes === undefined ? {} : { maxPayloadBytes });
 
@@ -35,7 +38,10 @@ export async function startFixture(options: FixtureOptions = {}): Promise<Fixtur
   });
   const random = seededRandom(seed ?? 1);
   const door = home === undefined ? undefined : cluster.doorOf(nodeId(home), clock);
-  const client = await clock.until(connectClient(bus, { cluster: 'test', clock, random, door, ...clientOptions }));
+  const connect = isOfNode ? connectNodeClient : connectClient;
+  const client = await clock.until<RoutingClient>(
+    connect(bus, { cluster: 'test', clock, random, door, ...clientOptions }),
+  );
   return { clock, bus, cluster, client };
 }
 

@@ -22,7 +22,7 @@ type ServiceFixtureOptions = FixtureOptions &
 
 export async function startServiceFixture(options: ServiceFixtureOptions = {}): Promise<ServiceFixture> {
   const { limits, maxQueuedBytes, logger, tracer, hasMap, holdsWatches, onWatch, ...fixtureOptions } = options;
-  const fixture = await startFixture(fixtureOptions);
+  const fixture = await startFixture({ ...fixtureOptions, isOfNode: true });
   const { bus, client, clock } = fixture;
   const identity = { prefix: 'kv', cluster: 'test', version: '1.2.3', nodeId: nodeId('n1') };
   const service = startService(bus, client, {

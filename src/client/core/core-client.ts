@@ -1,8 +1,9 @@
 /** Turns the client's methods into calls: checks their options, captures their arguments, and submits them. */
 import { type Clock, checkedOptions, emptyBytes, type Random, RingraftError } from '../../base/index.js';
+import type { TransactionScope } from '../../protocol/wire/index.js';
 import { noOptions, transactionOptions, wrongField } from './accepted-options.js';
 import { valueIn } from './batch.js';
-import { BulkOutcomes } from './bulk-outcomes.js';
+import { type BulkErrorIn, BulkOutcomes } from './bulk-outcomes.js';
 import type { Call } from './calls/call.js';
 import { CallScheduler } from './calls/scheduler.js';
 import { captureBytes, captureFields, captureTransaction } from './capture.js';
@@ -21,6 +22,10 @@ import type { BatchOperation, BatchResult, Key, ReadOptions, Settled, WriteOptio
 /** The internal option with which the store passes a call's `signal`. */
 export const abortSignal = Symbol('abortSignal');
 export type Abortable = { readonly [abortSignal]?: AbortSignal | undefined };
+
+/** The internal option with which a node passes on the order that an application's client has given a call. */
+export const callOrder = Symbol('callOrder');
+export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'>>;
 
 /** Takes a client's calls. */
 export type CallSink = Pick<CallScheduler, 'submit' | 'close'>;
@@ -52,6 +57,7 @@ export type CoreSettings = {
   readonly traceparent: TraceSource | undefined;
   /** False if callers never modify what they have passed. */
   readonly copiesArguments: boolean;
+  readonly bulkErrorIn?: BulkErrorIn;
 };
 
 type Options = ReadOptions & WriteOptions & Abortable;
@@ -100,18 +106,23 @@ export abstract class CoreClient extends ManyMethods {
     bucket: string,
     request: TransactionRequest,
     options: TransactionOptions = noOptions,
+    maxJsonBytes = 0,
+    allowed?: TransactionScope,
   ): Promise<TransactionResult> {
     return new Promise((resolve, reject) => {
       const own: TransactionOptions & Abortable = { ...checkedOptions(options, transactionOptions) };
       checkNames(own);
       checkTransaction(request, own.requestId);
       const captured = this.settings.copiesArguments ? captureTransaction(request) : request;
-      this.submit(new TransactionCall(bucket, captured, own, this.timeoutOf(own), resolve, reject), own);
+      const call = new TransactionCall(bucket, captured, own, this.timeoutOf(own), resolve, reject);
+      call.maxJsonBytes = maxJsonBytes;
+      call.allowed = allowed;
+      this.submit(call, own);
     });
   }
 
   private bulk<T>(count: number, callAt: (at: number, outcomes: BulkOutcomes<T>) => KeyCall): Promise<Settled<T>[]> {
-    const outcomes = new BulkOutcomes<T>(count);
+    const outcomes = new BulkOutcomes<T>(count, this.settings.bulkErrorIn);
     for (let at = 0; at < count; at++) {
       let call: KeyCall;
       try {
@@ -155,7 +166,13 @@ export abstract class CoreClient extends ManyMethods {
     throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${timeoutMs}`);
   }
 
-  private submit(call: Call, options: Abortable): void {
+  private submit(call: Call, options: Abortable & { readonly [callOrder]?: CallOrder }): void {
+    const order = options[callOrder];
+    if (order !== undefined) {
+      call.writer = order.writer;
+      call.sequence = order.sequence;
+      call.needsFence = order.needsFence;
+    }
     call.signal = options[abortSignal];
     call.traceparent = this.settings.traceparent?.();
     this.calls.submit(call);

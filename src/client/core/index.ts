@@ -15,6 +15,7 @@ export {
   wrongConnectOption,
 } from './accepted-options.js';
 export { batchResult, operationIn, valueIn } from './batch.js';
+export { BulkOutcomes } from './bulk-outcomes.js';
 export { CallDeadline } from './call-deadline.js';
 export { abortedError } from './calls/aborts.js';
 export { Call, type Cancellable, type KeyAccess, type Turn } from './calls/call.js';
@@ -22,7 +23,16 @@ export { Fifo } from './calls/fifo.js';
 export { CallScheduler } from './calls/scheduler.js';
 export { captureBytes, copyIfBytes } from './capture.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';
-export { type Abortable, abortSignal, type CallSink, CoreClient, immediateCalls, orderedCalls } from './core-client.js';
+export {
+  type Abortable,
+  abortSignal,
+  type CallOrder,
+  type CallSink,
+  CoreClient,
+  callOrder,
+  immediateCalls,
+  orderedCalls,
+} from './core-client.js';
 export { KeyCall } from './key-call.js';
 export type { Listed } from './live-list.js';
 export { type ManyKeys, ManyMethods } from './many-methods.js';
@@ -102,5 +112,5 @@ export {
 export { digestsOf, errorOfOutcome, outcomeOf, transactionResultOf } from './transactions/results.js';
 export { TransactionCall } from './transactions/transaction-call.js';
 export * from './transactions/types.js';
-export type { Transport } from './transport.js';
+export { dispatchTo, type Transport } from './transport.js';
 export * from './types.js';

@@ -1,1 +1,2 @@
-export { connectClient } from '../routing/index.js';
+/** The client of programs that may reach the nodes' internal subjects. */
+export { connectClient } from './client.js';

@@ -14,10 +14,10 @@ import type {
   RecoveryAnswer,
   RecoveryRequest,
 } from '../../protocol/wire/index.js';
-import { checkedTimeoutMs, ManyMethods } from '../core/index.js';
+import { CoreClient, checkedTimeoutMs } from '../core/index.js';
 import type { Administration } from './administration.js';
 
-export abstract class AdministeredClient extends ManyMethods {
+export abstract class AdministeredClient extends CoreClient {
   protected abstract readonly timeoutMs: number;
   /** Throws CLOSED once the client is closed. */
   protected abstract openAdministration(): Administration;

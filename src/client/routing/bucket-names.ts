@@ -58,7 +58,7 @@ export class BucketNames {
    * `isMeant` after the last refresh is returned anyway.
    */
   async find(bucket: string, isMeant: (found: MapBucket) => boolean = () => true): Promise<MapBucket> {
-    const { maps, routes, clock, cluster, timeoutMs, checkOpen } = this.parts;
+    const { maps, routes, clock, timeoutMs, checkOpen } = this.parts;
     const known = routes.bucket(bucket);
     if (known !== undefined && isMeant(known)) return known;
     for (const pauseMs of [0, ...pausesMs]) {
@@ -70,8 +70,12 @@ export class BucketNames {
     }
     const other = routes.bucket(bucket);
     if (other !== undefined) return other;
-    const fields = { bucket };
-    throw new RingraftError('NOT_FOUND', `cluster ${cluster} has no bucket ${JSON.stringify(bucket)}`, { fields });
+    throw this.notFound(bucket);
+  }
+
+  notFound(bucket: string): RingraftError {
+    const message = `cluster ${this.parts.cluster} has no bucket ${JSON.stringify(bucket)}`;
+    return new RingraftError('NOT_FOUND', message, { fields: { bucket } });
   }
 
   /**

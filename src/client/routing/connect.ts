@@ -1,4 +1,4 @@
-/** Creates a direct client on a bus and fetches its first cluster map. */
+/** Creates the routing layer on a bus and fetches its first cluster map. */
 import { systemClock, systemRandom } from '../../base/index.js';
 import { initHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
@@ -6,7 +6,8 @@ import { Inbox } from '../../protocol/transport/index.js';
 import { type ClusterMapAnswer, clusterIdHeader } from '../../protocol/wire/index.js';
 import type { ConnectOptions } from '../core/index.js';
 import { defaultTimeoutMs, wrongConnectOption } from '../core/index.js';
-import { Client } from './client.js';
+import type { RoutingDeps } from './client.js';
+import { ClosableClock } from './closable-clock.js';
 import { MapSource } from './map-source.js';
 import { RollbackCheck } from './rollback-check.js';
 import { RoutingTable } from './routing-table.js';
@@ -14,18 +15,18 @@ import { ServingCluster } from './serving-cluster.js';
 
 const maxScopeAgeMs = 1000;
 
-/**
- * Connects to one cluster over a bus that has the `client` lane. Rejects with UNREACHABLE, naming the subject, if no
- * node responds within `options.timeoutMs`, or sooner if the subject has no responders. On failure it closes the bus if
- * the client owns it.
- */
-export async function connectClient(bus: Bus, options: ConnectOptions): Promise<Client> {
+/** Returns the client that `create` builds. On failure it closes the bus if the client owns it. */
+export async function connectRouting<Client>(
+  bus: Bus,
+  options: ConnectOptions,
+  create: (deps: RoutingDeps) => Client,
+): Promise<Client> {
   const wrong = wrongConnectOption(options);
   if (wrong !== undefined) {
     if (options?.ownsBus) await bus.close();
     throw wrong;
   }
-  const clock = options.clock ?? systemClock;
+  const clock = new ClosableClock(options.clock ?? systemClock);
   await initHash();
   const inbox = new Inbox(bus, clock);
   let onAnswer: (answer: ClusterMapAnswer) => void = () => {};
@@ -63,7 +64,7 @@ export async function connectClient(bus: Bus, options: ConnectOptions): Promise<
     routes.onOlderMap = () => void rollback.run();
     onAnswer = (newer) => routes.update(newer, clock.nowMs());
     options.door?.followBuckets?.((map) => onAnswer({ map, leaders: [] }));
-    return new Client({ bus, inbox, maps, routes, clock, random: options.random ?? systemRandom }, options);
+    return create({ bus, inbox, maps, routes, clock, random: options.random ?? systemRandom });
   } catch (error) {
     inbox.close();
     if (options.ownsBus) await bus.close();

@@ -1,14 +1,8 @@
 /** Writes of keys that were first written elsewhere: in a backup, or at another site. */
-import {
-  KeyChange,
-  type MapBucket,
-  type PageRecord,
-  type RestoredKey,
-  type TakenKey,
-} from '../../protocol/wire/index.js';
+import { KeyChange, type PageRecord, type RestoredKey } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { checkedTimeoutMs, noOptions, restoreOperation, takeOverOperation, toPutResult } from '../core/index.js';
-import type { Batches, BatchOf } from './batches.js';
+import type { BulkOperations } from './bulk-operations.js';
 import type { PagedWrites } from './paged-writes.js';
 
 /** Undefined unless the key has a single value, without history or lease. */
@@ -20,18 +14,17 @@ function plainRecord({ key, versions, expiresAtMs, lease }: RestoredKey): PageRe
 }
 
 export const copyCalls = (
-  batches: Batches,
+  bulk: BulkOperations,
   paged: PagedWrites,
 ): Pick<RingraftClient, 'restoreMany' | 'takeOverMany'> => ({
   async restoreMany(bucket, keys, timeoutMs) {
     const options = timeoutMs === undefined ? noOptions : { timeoutMs: checkedTimeoutMs(timeoutMs) };
-    const singly = (places: readonly number[]) => {
-      const begin = ({ id }: MapBucket): BatchOf => ({
-        build: (at) => restoreOperation(id, keys[places[at] as number] as RestoredKey),
-        optionsAt: () => options,
+    const singly = (places: readonly number[]) =>
+      bulk.run(bucket, places, {
+        build: (at, { id }) => restoreOperation(id, keys[at] as RestoredKey),
+        convert: toPutResult,
+        timeoutMs,
       });
-      return batches.run(bucket, places.length, begin, toPutResult);
-    };
     const floor = keys[0]?.floor ?? 0;
     const records = keys.map((key) => (key.floor === floor ? plainRecord(key) : undefined));
     return paged.write(bucket, { records, floor, options, singly });
@@ -39,10 +32,6 @@ export const copyCalls = (
 
   async takeOverMany(bucket, keys, timeoutMs) {
     checkedTimeoutMs(timeoutMs);
-    const begin = ({ id }: MapBucket): BatchOf => ({
-      build: (at) => takeOverOperation(id, keys[at] as TakenKey),
-      optionsAt: () => ({ timeoutMs }),
-    });
-    return batches.run(bucket, keys.length, begin, () => {});
+    return bulk.run(bucket, keys, { build: (key, { id }) => takeOverOperation(id, key), convert: () => {}, timeoutMs });
   },
 });

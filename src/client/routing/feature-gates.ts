@@ -6,7 +6,6 @@
 import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../base/index.js';
 import { type ClusterMap, levelOf, type Operation, OperationKind } from '../../protocol/wire/index.js';
 import type { Method, ReadOptions, WriteOptions } from '../core/index.js';
-import { noOptions } from '../core/index.js';
 import type { MapSource } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
 import type { Submit } from './transactions/steps.js';
@@ -28,20 +27,21 @@ const isAboutVersions = (kind: OperationKind, options: GivenOptions): boolean =>
 const isAboutLeases = (kind: OperationKind, options: GivenOptions): boolean =>
   kind >= OperationKind.GrantLease || options?.lease !== undefined;
 
-/** The feature that the operation needs, if any. The options are not validated yet. */
-function neededFeature(kind: OperationKind, options: GivenOptions): Feature | undefined {
+/** The feature that the operation needs, if any. */
+function neededFeature({ kind, tellsOldValue }: Method<unknown>, options: GivenOptions): Feature | undefined {
   if (kind === OperationKind.Edit) return 'edits';
   if (options?.keepTtl === true) return 'keptTtls';
   if (isAboutLeases(kind, options)) return 'leases';
-  return isAboutVersions(kind, options) ? 'history' : undefined;
+  if (isAboutVersions(kind, options)) return 'history';
+  return tellsOldValue ? 'oldValues' : undefined;
 }
 
-/** Whether the operation needs a higher feature level than this map has. A newer map may have it. */
-export function wantsNewerMap(map: ClusterMap, kind: OperationKind, options: GivenOptions): boolean {
+/** The feature that the operation needs and this map lacks, if any. A newer map may have it. */
+export function missingFeature(map: ClusterMap, method: Method<unknown>, options: GivenOptions): Feature | undefined {
   const level = levelOf(map);
-  if (supports(level, 'edits')) return false;
-  const needed = neededFeature(kind, options);
-  return needed !== undefined && !supports(level, needed);
+  if (supports(level, 'edits')) return undefined;
+  const needed = neededFeature(method, options);
+  return needed === undefined || supports(level, needed) ? undefined : needed;
 }
 
 /** `what` completes the phrase "is needed ...", for example "for leases". */
@@ -60,24 +60,10 @@ export class LevelWait {
    * yet.
    */
   onceKnown(wanted: Feature, submit: Submit): Submit {
-    return async (operation, timeoutMs) => {
+    return async (operation, timeoutMs, scope) => {
       if (!supports(levelOf(this.parts.routes.map), wanted)) await this.until(wanted, timeoutMs);
-      return submit(operation, timeoutMs);
+      return submit(operation, timeoutMs, scope);
     };
-  }
-
-  /** Waits for the feature level that the operations need, since the cached map may predate it. */
-  async untilAllKnow(
-    asked: Iterable<{ readonly method: Pick<Method<unknown>, 'kind'>; readonly options?: GivenOptions | undefined }>,
-    timeoutMs: number,
-  ): Promise<void> {
-    if (supports(levelOf(this.parts.routes.map), 'edits')) return;
-    let needed: Feature | undefined;
-    for (const { method, options = noOptions } of asked) {
-      const feature = neededFeature(method.kind, options);
-      if (feature !== undefined && (needed === undefined || !supports(levelFor(needed), feature))) needed = feature;
-    }
-    if (needed !== undefined) await this.until(needed, timeoutMs);
   }
 
   /** Resolves once the cluster supports the feature, or the wait has timed out. The caller must check which. */

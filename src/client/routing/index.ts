@@ -1,5 +1,7 @@
 /** Routes operations to the nodes that hold their keys. Both the direct client and a node's APIs are built on it. */
-export { connectClient } from './connect.js';
+export { RoutingClient, type RoutingDeps } from './client.js';
+export { connectRouting } from './connect.js';
+export { connectNodeClient, inOrder, type NodeClient } from './node-client.js';
 export {
   type CopyStep,
   orderedCallsOf,
@@ -11,5 +13,5 @@ export {
 export { pagedWritesOf } from './paged-writes.js';
 export { snapshotsOf } from './snapshots.js';
 export { type StampedCalls, stampedCallsOf } from './stamped-calls.js';
-export { type Submit } from './transactions/steps.js';
+export type { Submit } from './transactions/steps.js';
 export { isUnlookedFor } from './unique/writes.js';

@@ -9,11 +9,10 @@
  */
 import { supports } from '../../base/index.js';
 import { levelOf, maxReturnedValueBytes, type Operation, OperationKind } from '../../protocol/wire/index.js';
-import { type LevelWait, lacksLevel } from './feature-gates.js';
+import { lacksLevel } from './feature-gates.js';
 import type { RoutingTable } from './routing-table.js';
 
 export type OldValuesParts = {
-  readonly levels: LevelWait;
   readonly routes: RoutingTable;
   readonly maxPayloadBytes: () => number;
   /** Returns a new unique id: 8 bytes as a latin1 string. */
@@ -22,15 +21,6 @@ export type OldValuesParts = {
 
 export class OldValues {
   constructor(private readonly parts: OldValuesParts) {}
-
-  get areKnown(): boolean {
-    return supports(levelOf(this.parts.routes.map), 'oldValues');
-  }
-
-  /** Resolves once the cluster supports such writes, or the wait has timed out. */
-  untilKnown(timeoutMs: number): Promise<void> {
-    return this.parts.levels.until('oldValues', timeoutMs);
-  }
 
   /** Throws CONFIG if the cluster's feature level does not support such writes. */
   prepare(operation: Operation): void {

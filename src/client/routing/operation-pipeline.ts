@@ -3,14 +3,14 @@
  *
  * Invariants:
  * 1. An operation is settled exactly once. A write keeps its sequence over all attempts; a read has none.
- * 2. At most `maxInFlight` operations are live. The rest wait in call order.
+ * 2. Only a write whose shard's sequence window is full waits, and only for writes to that shard.
  * 3. There is no timer per operation. One sweep runs while any operation is live or waiting.
  * 4. A shard's leader executes a write once, however often it is sent. Leaderless buckets do not deduplicate, so an
  *    increment that may have been executed there is not resent.
  * 5. Once the client learns that the cluster was rolled back or bootstrapped again, it sends no operation that was
  *    submitted before.
  */
-import { type Clock, type NodeId, type Random, RingraftError, withItem } from '../../base/index.js';
+import { type Clock, type Happened, type NodeId, type Random, RingraftError, withItem } from '../../base/index.js';
 import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/index.js';
 import {
   decodeResultBatch,
@@ -50,6 +50,7 @@ import type { RoutingTable, ShardRoute } from './routing-table.js';
 import type { SeenIndexes } from './seen-indexes.js';
 import { SendPacing } from './send-pacing.js';
 import { SequenceWindow } from './sequence-window.js';
+import { WindowQueues } from './window-queues.js';
 
 export type PipelineParts = {
   readonly bus: Bus;
@@ -62,7 +63,6 @@ export type PipelineParts = {
   readonly door: LocalChannel | undefined;
   /** If set, all operations on leaderless buckets go to this node. */
   readonly node: NodeId | undefined;
-  readonly maxInFlight: number;
   readonly seen: SeenIndexes;
   readonly presence: Presence;
   /** Returns the nearest replicas of a read's key. Called only in a cluster with regions. */
@@ -77,6 +77,8 @@ export class OperationPipeline {
   private readonly queue: RequestQueue<PendingOperation>;
   private readonly attempts = new Attempts();
   private readonly sequences = new SequenceWindow();
+  private readonly waiting = new WindowQueues();
+  private onSent: (() => void)[] = [];
   private readonly sender: BatchSender;
   private readonly pacing: SendPacing;
   private readonly anyNode: AnyNode;
@@ -92,6 +94,7 @@ export class OperationPipeline {
     this.queue = new RequestQueue(parts.clock, (nowMs) => this.sweep(nowMs));
     parts.routes.onNewArcs = (halves) => {
       this.sequences.noteNewArcs();
+      for (const pending of this.waiting.takeAll()) this.submit(pending);
       // After a split, the new shard's log indexes continue from those of its parent.
       for (const [half, whole] of halves) parts.seen.note(half, parts.seen.at(whole));
     };
@@ -111,43 +114,40 @@ export class OperationPipeline {
     return this.queue.size;
   }
 
+  /** Ignores an operation that has been cancelled. */
   submit(pending: PendingOperation): void {
-    if (this.queue.waiting.length === 0 && this.hasCapacityFor(pending)) this.admit(pending);
-    else this.queue.waiting.push(pending);
-    this.queue.scheduleSweep();
+    if (pending.state === OperationState.Settled) return;
+    if (pending.takesSequence) pending.shard = this.parts.routes.routeAt(pending.ringPosition).sessionShard;
+    if ((pending.takesSequence && this.waiting.has(pending.shard)) || !this.tryAdmit(pending))
+      this.waiting.add(pending);
   }
 
-  /** Submits operations that are created one by one as capacity frees up. Each timeout starts at that moment. */
-  submitLazily(count: number, make: (at: number) => PendingOperation | undefined): void {
-    this.queue.waiting.pushLazily(count, make);
-    this.admitWaiting();
-    this.queue.scheduleSweep();
+  /** Ends the operation without calling its sink. Returns whether it may take effect. */
+  cancel(pending: PendingOperation): Happened {
+    const happened = happenedSoFar(pending);
+    this.settle(pending);
+    return happened;
   }
 
-  private hasCapacityFor(pending: PendingOperation): boolean {
-    if (this.queue.live.size >= this.parts.maxInFlight) return false;
-    return (
-      !pending.takesSequence || this.sequences.hasCapacity(this.parts.routes.routeAt(pending.ringPosition).sessionShard)
-    );
+  /** Resolves when the operations that are queued for the next messages have been published. */
+  untilSent(): Promise<void> {
+    return this.outgoing.length === 0 ? Promise.resolve() : new Promise((resolve) => this.onSent.push(resolve));
   }
 
   private admitWaiting(): void {
-    for (;;) {
-      const next = this.queue.waiting.peek();
-      if (next === undefined || !this.hasCapacityFor(next)) return;
-      this.queue.waiting.shift();
-      this.admit(next);
-    }
+    this.waiting.admit(this.tryAdmit);
   }
 
-  private admit(pending: PendingOperation): void {
+  private readonly tryAdmit = (pending: PendingOperation): boolean => {
     if (pending.takesSequence) {
-      pending.shard = this.parts.routes.routeAt(pending.ringPosition).sessionShard;
+      if (!this.sequences.hasCapacity(pending.shard)) return false;
       pending.operation.sequence = this.sequences.take(pending.shard);
     }
     this.queue.live.add(pending);
+    this.queue.scheduleSweep();
     this.sendSoon(pending);
-  }
+    return true;
+  };
 
   private sendSoon(pending: PendingOperation): void {
     pending.state = OperationState.Outgoing;
@@ -187,6 +187,7 @@ export class OperationPipeline {
       pending.link = link ?? pending.link;
     }
     for (const link of routes.allLinks) if (link.outgoing.length > 0) this.sender.send(link, this.noteSent);
+    while (this.onSent.length > 0) this.onSent.pop()?.();
   }
 
   private onTooLarge(requestId: number, { code, message }: RingraftError): void {
@@ -377,7 +378,7 @@ export class OperationPipeline {
       else if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
     });
     if (isConnected) this.probeSilentNodes(nowMs);
-    this.queue.expireWaiting(nowMs, (pending) => pending.sink.fail(pending, this.deadlineError(pending, isConnected)));
+    for (const pending of this.waiting.takeExpired(nowMs)) this.fail(pending, this.deadlineError(pending, isConnected));
     this.admitWaiting();
   }
 
@@ -445,7 +446,7 @@ export class OperationPipeline {
   onNewHistory(): void {
     this.stranded = new WeakSet(this.queue.live.all);
     this.sequences.noteNewArcs();
-    this.queue.waiting.clear((pending) => pending.sink.fail(pending, errorOfLostHistory('no')));
+    for (const pending of this.waiting.takeAll()) this.fail(pending, errorOfLostHistory('no'));
     for (const pending of this.queue.live.all) if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
   }
 
@@ -457,8 +458,10 @@ export class OperationPipeline {
 
   private settle(pending: PendingOperation): void {
     const { operation } = pending;
-    this.attempts.abandon(pending);
+    const isLive = this.queue.live.has(pending);
+    if (isLive) this.attempts.abandon(pending);
     pending.state = OperationState.Settled;
+    if (!isLive) return;
     if (operation.sequence > 0 && pending.takesSequence) this.sequences.settle(pending.shard, operation.sequence);
     this.queue.live.remove(pending);
   }
@@ -472,7 +475,7 @@ export class OperationPipeline {
     this.queue.live.forEach((pending) => {
       this.fail(pending, closedError(pending));
     });
-    this.queue.waiting.clear((pending) => pending.sink.fail(pending, closedError(pending)));
+    for (const pending of this.waiting.takeAll()) this.fail(pending, closedError(pending));
   }
 }
 

@@ -27,11 +27,11 @@ import {
 } from '../../protocol/wire/index.js';
 import type { Key, Settled, WriteOptions } from '../core/index.js';
 import { checkedRevision, errorOfOutcome, keyBytes, placedIn, readOperation, writeOperation } from '../core/index.js';
-import type { Batches, BatchOf } from './batches.js';
+import type { BulkOperations } from './bulk-operations.js';
 import { answerIn, type Submit, stepOperation } from './transactions/steps.js';
 import { readVersionPage, type VersionPagesParts } from './version-pages.js';
 
-export type OrderedCallsParts = VersionPagesParts & { readonly batches: Batches; readonly submit: Submit };
+export type OrderedCallsParts = VersionPagesParts & { readonly bulk: BulkOperations; readonly submit: Submit };
 
 /** Unlike elsewhere, `ifRevision` also matches a marker, and 0 does not. */
 export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs' | 'timeoutMs'>;
@@ -112,8 +112,8 @@ export class OrderedCalls {
 
   /** Returns the number of dropped versions for each key. */
   trim(bucket: MapBucket, trims: readonly Trim[]): Promise<Settled<number>[]> {
-    const build = (at: number): Operation => trimOperation(bucket, trims[at] as Trim);
-    return this.parts.batches.runOn(bucket, trims.length, this.batchOf(build), ({ number }) => number);
+    const build = (trim: Trim): Operation => trimOperation(bucket, trim);
+    return this.parts.bulk.runOn(bucket, trims, { build, convert: ({ number }) => number });
   }
 
   /** Like `trim`, for one key. */
@@ -133,7 +133,7 @@ export class OrderedCalls {
       const expectedRevision = checkedRevision(versions[at - 1]?.revision ?? after, 0);
       return { ...writeOperation(OperationKind.Replay, bucket.id, key, value, {}), expectedRevision };
     };
-    return this.parts.batches.runOn(bucket, versions.length, this.batchOf(build), () => {});
+    return this.parts.bulk.runOn(bucket, [...versions.keys()], { build, convert: () => {} });
   }
 
   /** Like `replay`, for revisions without versions: the bucket's newest revision goes from `after` to `revision`. */
@@ -177,10 +177,6 @@ export class OrderedCalls {
     if (answer.branch !== Branch.Then || outcome === undefined) return 'superseded';
     if (answer.status === TransactionStatus.Impossible) throw errorOfOutcome(undefined, outcome);
     return outcome.revision;
-  }
-
-  private batchOf(build: BatchOf['build']): BatchOf {
-    return { build, optionsAt: () => ({}) };
   }
 }
 

@@ -21,8 +21,8 @@ import {
 } from '../../protocol/wire/index.js';
 import type { PutResult, Settled, WriteOptions } from '../core/index.js';
 import { checkedRevision, writeOperation } from '../core/index.js';
-import type { Batches } from './batches.js';
 import type { BucketNames } from './bucket-names.js';
+import type { BulkOperations } from './bulk-operations.js';
 import type { RoutingTable, ShardRoute } from './routing-table.js';
 
 /** A larger record gains nothing from a page. */
@@ -32,7 +32,7 @@ export type PagedWritesParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
-  readonly batches: Batches;
+  readonly bulk: BulkOperations;
 };
 
 export type BulkWrite = {
@@ -87,11 +87,11 @@ export class PagedWrites {
         settled[places[at] as number] = isUnknown ? afterUnknown(outcome) : outcome;
     };
     const writePages = async (): Promise<void> => {
-      const asked = {
-        build: (at: number) => pageOperation(bucket, pages[at] as Page, floor),
-        optionsAt: () => options,
-      };
-      const outcomes = await this.parts.batches.runOn(bucket, pages.length, asked, ({ revision }) => revision);
+      const outcomes = await this.parts.bulk.runOn(bucket, pages, {
+        build: (page) => pageOperation(bucket, page, floor),
+        convert: ({ revision }) => revision,
+        timeoutMs: options.timeoutMs,
+      });
       const settle = async (outcome: Settled<number>, { places }: Page): Promise<void> => {
         if (!outcome.ok && isRefusal(outcome.error)) return writeSingly(places, outcome.error.happened !== 'no');
         // The puts of a page get consecutive revisions, and the outcome has the last one.

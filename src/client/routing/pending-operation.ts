@@ -10,6 +10,7 @@ import {
   OperationKind,
   type OperationResult,
 } from '../../protocol/wire/index.js';
+import type { CallScope } from './call-scope.js';
 import type { NodeLink } from './node-link.js';
 
 export const OperationState = {
@@ -25,8 +26,10 @@ export const OperationState = {
 } as const;
 export type OperationState = (typeof OperationState)[keyof typeof OperationState];
 
-/** Receives the outcome. It is called exactly once per operation. */
+/** Receives the outcome. It is called once per operation, unless that is cancelled. */
 export type OutcomeSink = {
+  /** @internal The scope for further steps of the operation's call. */
+  readonly scope?: CallScope | undefined;
   succeed(operation: PendingOperation, result: OperationResult): void;
   fail(operation: PendingOperation, error: RingraftError): void;
 };
@@ -72,8 +75,6 @@ export class PendingOperation {
     public deadlineMs: number,
     readonly timeoutMs: number,
     readonly sink: OutcomeSink,
-    /** The operation's position in a multi-key call, for the sink. */
-    readonly index: number,
     /** Whether the bucket is leaderless. */
     readonly isMerging: boolean,
   ) {}

@@ -10,10 +10,12 @@ import { type Clock, isRingraftError, RingraftError } from '../../base/index.js'
 import { ConsistencyLevel, type Operation, type OperationResult } from '../../protocol/wire/index.js';
 import type { ReadOptions } from '../core/index.js';
 import { checkReadNumbers } from '../core/index.js';
+import type { CallScope } from './call-scope.js';
 import { prepareForLevel } from './feature-gates.js';
 import { errorOfLostHistory } from './operation-errors.js';
 import type { ReplicaReads } from './replica-reads.js';
 import type { RoutingTable } from './routing-table.js';
+import type { Submit } from './transactions/steps.js';
 
 /** The share of the remaining time that a level gets before the next weaker level is tried. */
 const strongerShare = 0.4;
@@ -27,7 +29,7 @@ export type ReadsParts = {
   readonly routes: RoutingTable;
   readonly replicas: ReplicaReads;
   /** Sends a read to the shard's leader. */
-  readonly lead: (operation: Operation, timeoutMs: number) => Promise<OperationResult>;
+  readonly lead: Submit;
 };
 
 /** Whether the read goes only to the leader, with no replica options and no fallback. */
@@ -56,10 +58,10 @@ export class Reads {
     ringPosition: number,
     options: ReadOptions,
     timeoutMs: number,
+    scope: CallScope,
   ): Promise<OperationResult> {
-    checkOptions(operation, options);
     prepareForLevel(operation, this.parts.routes.map);
-    if (options.available !== true) return this.at(operation.level, operation, ringPosition, options, timeoutMs);
+    if (options.available !== true) return this.at(operation.level, operation, ringPosition, options, timeoutMs, scope);
     const { clock, routes } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
     const { generation } = routes;
@@ -67,7 +69,8 @@ export class Reads {
     const levels = [operation.level, ...weakerLevels.filter((level) => level > operation.level)];
     for (const level of levels) {
       if (routes.generation !== generation) throw errorOfLostHistory('no');
-      const ask = (forMs: number): Promise<OperationResult> => this.at(level, operation, ringPosition, options, forMs);
+      const ask = (forMs: number): Promise<OperationResult> =>
+        this.at(level, operation, ringPosition, options, forMs, scope);
       const leftMs = Math.max(1, deadlineMs - clock.nowMs());
       if (level === levels.at(-1)) return ask(leftMs);
       const name = `${shard} ${level}`;
@@ -102,14 +105,15 @@ export class Reads {
     ringPosition: number,
     { readQuorum, maxStalenessMs }: ReadOptions,
     timeoutMs: number,
+    scope: CallScope,
   ): Promise<OperationResult> {
     const asked = { ...operation, level, maxStalenessMs: level === ConsistencyLevel.One ? (maxStalenessMs ?? 0) : 0 };
-    if (level <= ConsistencyLevel.Lease) return this.parts.lead(asked, timeoutMs);
-    return this.parts.replicas.read({ operation: asked, ringPosition, timeoutMs, readQuorum });
+    if (level <= ConsistencyLevel.Lease) return this.parts.lead(asked, timeoutMs, scope);
+    return this.parts.replicas.read({ operation: asked, ringPosition, timeoutMs, readQuorum, scope });
   }
 }
 
-function checkOptions({ level }: Operation, options: ReadOptions): void {
+export function checkReplicaOptions({ level }: Operation, options: ReadOptions): void {
   checkReadNumbers(options);
   if (options.available === true) return;
   if (options.readQuorum !== undefined && level !== ConsistencyLevel.Quorum) {

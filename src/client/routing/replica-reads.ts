@@ -24,6 +24,7 @@ import type { Listed } from '../core/index.js';
 import { NumberedTable, RequestQueue, sweepIntervalMs } from '../core/index.js';
 import { BatchRouter } from './batch-router.js';
 import { inBatches } from './batch-sender.js';
+import { type CallScope, cancelledError } from './call-scope.js';
 import { NodeLatency } from './node-latency.js';
 import type { NodeLink } from './node-link.js';
 import { errorOfLostHistory } from './operation-errors.js';
@@ -74,6 +75,7 @@ export type ReplicaRead = {
   readonly timeoutMs: number;
   /** Level `quorum`: the number of replicas that must respond; undefined means a majority. */
   readonly readQuorum: number | undefined;
+  readonly scope: CallScope;
 };
 
 type Live = Listed & {
@@ -129,6 +131,7 @@ export class ReplicaReads {
   read(read: ReplicaRead): Promise<OperationResult> {
     if (this.queue.isClosed) return Promise.reject(new RingraftError('CLOSED', 'the client is closed'));
     return new Promise((resolve, reject) => {
+      read.scope.check();
       const deadlineMs = this.parts.clock.nowMs() + read.timeoutMs;
       const live: Live = {
         read,
@@ -146,6 +149,9 @@ export class ReplicaReads {
         slot: -1,
       };
       this.queue.live.add(live);
+      read.scope.add(() => {
+        if (this.queue.live.has(live)) this.fail(live, cancelledError('no'));
+      });
       this.begin(live);
       this.queue.scheduleSweep();
     });

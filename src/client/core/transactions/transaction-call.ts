@@ -1,5 +1,6 @@
 /** A transaction with a checked and captured request. */
 import { mapKey } from '../../../base/index.js';
+import type { TransactionScope } from '../../../protocol/wire/index.js';
 import { Call, type KeyAccess } from '../calls/call.js';
 import { toBytes } from '../operation-builder.js';
 import type { Key } from '../types.js';
@@ -12,6 +13,9 @@ type Part = { readonly bucket?: string | undefined; readonly key: Key; readonly 
 export class TransactionCall extends Call {
   readonly access: readonly KeyAccess[];
   readonly bytes: number;
+  /** The limits that a node sets for a request of the NATS API. See `RingraftClient.transact`. */
+  maxJsonBytes = 0;
+  allowed: TransactionScope | undefined = undefined;
 
   constructor(
     readonly bucket: string,

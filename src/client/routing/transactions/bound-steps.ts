@@ -36,9 +36,9 @@ export function bindSteps(parts: BoundStepsParts): BoundSteps {
   const checkHistory = (): void => {
     if (routes.generation !== generation) throw errorOfLostHistory('no');
   };
-  const submit = levels.onceKnown('transactions', (operation, timeoutMs) => {
+  const submit = levels.onceKnown('transactions', (operation, timeoutMs, scope) => {
     checkHistory();
-    return lead(operation, timeoutMs);
+    return lead(operation, timeoutMs, scope);
   });
   const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
   const checks = new UniqueChecks({ routes, lookUps: new ValueLookups({ clock, routes, scans, submit }), submit });

@@ -18,6 +18,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { KnownTransaction } from '../../core/index.js';
 import { noOptions, writeOperation } from '../../core/index.js';
+import type { CallScope } from '../call-scope.js';
 import type { RoutingTable } from '../routing-table.js';
 
 /** The id under which a shard records an outcome. A repeated request with the same identity gets the same outcome. */
@@ -27,7 +28,7 @@ export type Identity = { readonly clientId: Buffer; readonly sequence: number };
 export const finishTimeoutMs = 5000;
 
 /** Sends an operation with retries. It rejects as a caller's operation does. */
-export type Submit = (operation: Operation, timeoutMs: number) => Promise<OperationResult>;
+export type Submit = (operation: Operation, timeoutMs: number, scope?: CallScope) => Promise<OperationResult>;
 
 /**
  * Builds a step for the shard of the given key. Without an identity, it is deduplicated in the client's session like

@@ -23,6 +23,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { KnownTransaction } from '../../core/index.js';
 import { contentionBackoff } from '../../core/index.js';
+import type { CallScope } from '../call-scope.js';
 import type { MapSource } from '../map-source.js';
 import { conflictAt } from '../operation-errors.js';
 import type { OperationPipeline } from '../operation-pipeline.js';
@@ -122,7 +123,8 @@ export class UniqueWrites {
   }
 
   /** Runs a refused put, increment or append as a transaction with a uniqueness check. */
-  async write(operation: Operation, deadlineMs: number, commit?: Submit): Promise<OperationResult> {
+  async write(operation: Operation, deadlineMs: number, commit?: Submit, scope?: CallScope): Promise<OperationResult> {
+    if (scope !== undefined) scope.happened = 'unknown';
     const { kind, bucketId, lease, clientId, sequence } = operation;
     if (lease !== undefined) {
       const message = 'a key that hangs on a lease brings in no value that may exist once: put it without the lease';

@@ -1,12 +1,14 @@
 /** Goal: the queue keeps call order, creates the operations of batches lazily, and drops expired ones. */
 import test from '#ava';
 import { AdmissionQueue } from '../../../../src/client/core/admission-queue.js';
-import type { PendingOperation } from '../../../../src/client/routing/pending-operation.js';
+
+type Queued = { readonly index: number; readonly deadlineMs: number };
+
 import { countHeld } from '../../../support/reachable.js';
 
-const operation = (index: number, deadlineMs: number): PendingOperation => ({ index, deadlineMs }) as PendingOperation;
+const operation = (index: number, deadlineMs: number): Queued => ({ index, deadlineMs });
 
-function drain(line: AdmissionQueue<PendingOperation>): number[] {
+function drain(line: AdmissionQueue<Queued>): number[] {
   const order: number[] = [];
   for (let next = line.peek(); next !== undefined; next = line.peek()) {
     line.shift();
@@ -16,7 +18,7 @@ function drain(line: AdmissionQueue<PendingOperation>): number[] {
 }
 
 test('the queue is first in, first out, batches included', (t) => {
-  const line = new AdmissionQueue<PendingOperation>();
+  const line = new AdmissionQueue<Queued>();
   line.push(operation(1, 10));
   line.pushLazily(3, (at) => (at === 1 ? undefined : operation(10 + at, 10)));
   line.push(operation(2, 10));
@@ -25,7 +27,7 @@ test('the queue is first in, first out, batches included', (t) => {
 });
 
 test('a batch creates its operations only when they are next', (t) => {
-  const line = new AdmissionQueue<PendingOperation>();
+  const line = new AdmissionQueue<Queued>();
   let made = 0;
   line.pushLazily(1_000_000, (at) => {
     made++;
@@ -38,7 +40,7 @@ test('a batch creates its operations only when they are next', (t) => {
 });
 
 test('a long queue returns every operation', (t) => {
-  const line = new AdmissionQueue<PendingOperation>();
+  const line = new AdmissionQueue<Queued>();
   for (let at = 0; at < 10_000; at++) line.push(operation(at, 10));
   t.deepEqual(
     drain(line),
@@ -47,7 +49,7 @@ test('a long queue returns every operation', (t) => {
 });
 
 test('a queue retains no dequeued operation, however short it is and whatever still waits', async (t) => {
-  const line = new AdmissionQueue<PendingOperation>();
+  const line = new AdmissionQueue<Queued>();
   const taken: WeakRef<object>[] = [];
   for (let at = 0; at < 10; at++) {
     const batch = { bytes: Buffer.alloc(10) };
@@ -61,7 +63,7 @@ test('a queue retains no dequeued operation, however short it is and whatever st
 });
 
 test('expired operations leave the queue, and the rest keep their order', (t) => {
-  const line = new AdmissionQueue<PendingOperation>();
+  const line = new AdmissionQueue<Queued>();
   line.push(operation(1, 5));
   line.push(operation(2, 20));
   line.pushLazily(2, (at) => operation(10 + at, 100));
@@ -73,7 +75,7 @@ test('expired operations leave the queue, and the rest keep their order', (t) =>
 });
 
 test('draining the queue returns everything, including operations not yet created', (t) => {
-  const line = new AdmissionQueue<PendingOperation>();
+  const line = new AdmissionQueue<Queued>();
   line.pushLazily(3, (at) => operation(at, 10));
   line.peek();
   line.push(operation(9, 10));

@@ -1,0 +1,105 @@
+/**
+ * Runs many writes for which the client has no single-key method, such as key pages and restored keys. They pass the
+ * client's admission as one bulk group, so they are paced like the calls of `putMany`.
+ */
+import type { MapBucket, Operation, OperationResult } from '../../protocol/wire/index.js';
+import {
+  BulkOutcomes,
+  type Call,
+  isGone,
+  KeyCall,
+  type Method,
+  methods,
+  noOptions,
+  placedIn,
+  type Settled,
+  type TraceSource,
+} from '../core/index.js';
+import type { BucketNames } from './bucket-names.js';
+
+export type BulkOperationsDeps = {
+  readonly buckets: BucketNames;
+  readonly timeoutMs: number;
+  readonly traceparent: TraceSource | undefined;
+  readonly submit: (call: Call) => void;
+  readonly checkOpen: () => void;
+};
+
+export type BulkRequest<Item, Result> = {
+  /** Throws if the item is invalid. */
+  readonly build: (item: Item, bucket: MapBucket) => Operation;
+  readonly convert: (result: OperationResult) => Result;
+  readonly timeoutMs?: number | undefined;
+};
+
+/** A write that is already built, for exactly one bucket. */
+export class OperationCall<Result = unknown> extends KeyCall {
+  constructor(
+    method: Method<Result>,
+    readonly target: MapBucket,
+    readonly operation: Operation,
+    timeoutMs: number,
+    outcomes: BulkOutcomes<Result>,
+  ) {
+    const { onResult, onError } = outcomes;
+    super(method, target.name, operation.key, operation.value, noOptions, timeoutMs, onResult, onError);
+    this.bulk = outcomes;
+  }
+
+  /** It joins no key's queue: a page has many keys, and replayed versions must be sent in the order given. */
+  override get access(): readonly [] {
+    return [];
+  }
+}
+
+export class BulkOperations {
+  constructor(private readonly deps: BulkOperationsDeps) {}
+
+  /** Resolves with the outcomes in the order of the items. The failure of a single item never rejects the call. */
+  async run<Item, Result>(
+    name: string,
+    items: readonly Item[],
+    request: BulkRequest<Item, Result>,
+  ): Promise<Settled<Result>[]> {
+    const { buckets, checkOpen } = this.deps;
+    checkOpen();
+    const bucket = await buckets.find(name);
+    const outcomes = await this.runOn(bucket, items, request);
+    const gone = outcomes.flatMap((outcome, at) => (!outcome.ok && isGone(outcome.error) ? [at] : []));
+    if (gone.length === 0) return outcomes;
+    try {
+      const next = await buckets.after(bucket);
+      if (next === undefined) return outcomes;
+      const remaining = gone.map((at) => items[at] as Item);
+      const retried = await this.runOn(next, remaining, request);
+      for (const [at, position] of gone.entries()) outcomes[position] = retried[at] as Settled<Result>;
+    } catch (error) {
+      // The other items keep their outcomes, since some may have taken effect.
+      for (const position of gone) outcomes[position] = { ok: false, error: error as Error };
+    }
+    return outcomes;
+  }
+
+  /** Like `run`, but for exactly this bucket: nothing is retried in another one that has its name. */
+  async runOn<Item, Result>(
+    bucket: MapBucket,
+    items: readonly Item[],
+    { build, convert, timeoutMs = this.deps.timeoutMs }: BulkRequest<Item, Result>,
+  ): Promise<Settled<Result>[]> {
+    this.deps.checkOpen();
+    const method = { ...methods.put, convert };
+    const traceparent = this.deps.traceparent?.();
+    const outcomes = new BulkOutcomes<Result>(items.length, () => undefined);
+    for (const [at, item] of items.entries()) {
+      try {
+        const call = new OperationCall(method, bucket, placedIn(bucket, build(item, bucket)), timeoutMs, outcomes);
+        call.index = at;
+        call.traceparent = traceparent;
+        this.deps.submit(call);
+      } catch (error) {
+        outcomes.onError(error as Error, at);
+      }
+    }
+    return outcomes.all;
+  }
+}

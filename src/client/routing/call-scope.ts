@@ -1,0 +1,34 @@
+/** The operations and waits of a call that takes several steps, so that all of them can be cancelled with the call. */
+import { type Happened, RingraftError } from '../../base/index.js';
+import type { Cancellable } from '../core/index.js';
+
+export const cancelledError = (happened: Happened): RingraftError =>
+  new RingraftError('CLOSED', 'the call was cancelled', { happened });
+
+export class CallScope implements Cancellable {
+  isCancelled = false;
+  /** Becomes 'unknown' when a write of the scope has succeeded, or has ended without a known outcome. */
+  happened: Happened = 'no';
+  private readonly steps = new Set<() => void>();
+
+  /** Throws once the scope is cancelled. */
+  check(): void {
+    if (this.isCancelled) throw cancelledError('no');
+  }
+
+  /** `cancel` is called if the scope is cancelled before `remove`. */
+  add(cancel: () => void): void {
+    this.steps.add(cancel);
+  }
+
+  remove(cancel: () => void): void {
+    this.steps.delete(cancel);
+  }
+
+  cancel(): Happened {
+    this.isCancelled = true;
+    for (const cancel of this.steps) cancel();
+    this.steps.clear();
+    return this.happened;
+  }
+}

@@ -1,0 +1,116 @@
+/**
+ * Lets calls wait for a newer cluster map: for their bucket, or for a feature level.
+ *
+ * Invariants:
+ * 1. A wait ends with its call's deadline or cancellation.
+ * 2. The calls of a bulk group share each lookup and its outcome, however late they are dispatched.
+ */
+import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
+import type { MapBucket } from '../../protocol/wire/index.js';
+import type { KeyCall, Settled } from '../core/index.js';
+import { type BucketNames, mapFreshMs } from './bucket-names.js';
+import { type LevelWait, missingFeature } from './feature-gates.js';
+import type { MapSource } from './map-source.js';
+import type { RoutedCall } from './routed-call.js';
+import type { RoutingTable } from './routing-table.js';
+
+export type MapWaitsDeps = {
+  readonly clock: Clock;
+  readonly maps: MapSource;
+  readonly routes: RoutingTable;
+  readonly buckets: BucketNames;
+  readonly levels: LevelWait;
+  readonly timeoutMs: number;
+  readonly isClosed: () => boolean;
+};
+
+const lookupErrors = new WeakSet<Error>();
+
+function asLookupError(error: Error): Error {
+  lookupErrors.add(error);
+  return error;
+}
+
+export const hadNoEffect = (outcome: Settled<unknown>): outcome is Settled<unknown> & { readonly ok: false } =>
+  !outcome.ok && !(isRingraftError(outcome.error) && outcome.error.happened !== 'no');
+
+/** A multi-key call is rejected as a whole if its bucket could not be looked up. */
+export const lookupErrorIn = (outcomes: readonly Settled<unknown>[]): Error | undefined =>
+  outcomes.every(hadNoEffect) ? outcomes.find(({ error }) => lookupErrors.has(error))?.error : undefined;
+
+type Resume = (bucket: MapBucket) => void;
+
+export class MapWaits {
+  private readonly lookups = new WeakMap<object, Map<string, Promise<MapBucket | undefined>>>();
+
+  constructor(private readonly deps: MapWaitsDeps) {}
+
+  /** The call's bucket, unless the call needs a newer map. */
+  known({ bucket, method, options }: KeyCall): MapBucket | undefined {
+    const { routes } = this.deps;
+    return missingFeature(routes.map, method, options) === undefined ? routes.bucket(bucket) : undefined;
+  }
+
+  /** Waits for the call's bucket, and briefly for the feature level that the call needs. */
+  find(routed: RoutedCall, resume: Resume): void {
+    const { clock, maps, routes, buckets, levels, timeoutMs } = this.deps;
+    const { call } = routed;
+    const feature = missingFeature(routes.map, call.method, call.options);
+    const startMs = clock.nowMs();
+    const find = async (): Promise<MapBucket> => {
+      if (feature !== undefined) await levels.until(feature, call.timeoutMs);
+      // A call with little time cannot wait until the cached map is old enough to be fetched again.
+      else if (call.deadlineMs - startMs < 4 * mapFreshMs) await maps.fetch(timeoutMs);
+      return buckets.find(call.bucket);
+    };
+    const expired = (): Error => {
+      const isMissing = routes.bucket(call.bucket) === undefined && maps.ageMs() <= clock.nowMs() - startMs;
+      const message = `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`;
+      return asLookupError(isMissing ? buckets.notFound(call.bucket) : new RingraftError('UNREACHABLE', message));
+    };
+    const lookup = () => find().catch((error: Error) => Promise.reject(asLookupError(error)));
+    this.wait(routed, `find ${feature}`, lookup, expired, resume);
+  }
+
+  /** After a node has reported that the bucket is gone. Fails the call with that error unless the name has a new bucket. */
+  afterRemoval(routed: RoutedCall, gone: MapBucket, error: Error, resume: Resume): void {
+    const lookup = () => this.deps.buckets.after(gone);
+    this.wait(routed, `removed ${gone.id}`, lookup, () => error, resume);
+  }
+
+  /** After the client has refused the call for this kind of bucket, which no node could then report as gone. */
+  afterRefusal(routed: RoutedCall, bucket: MapBucket, error: Error, resume: Resume): void {
+    const lookup = () => this.deps.buckets.successorOf(bucket);
+    this.wait(routed, `refused ${bucket.id}`, lookup, () => error, resume);
+  }
+
+  private wait(
+    routed: RoutedCall,
+    name: string,
+    lookup: () => Promise<MapBucket | undefined>,
+    errorOf: () => Error,
+    resume: Resume,
+  ): void {
+    const { clock, routes, isClosed } = this.deps;
+    const { call, scope } = routed;
+    const end = (bucket?: MapBucket, error?: Error): void => {
+      timer.cancel();
+      if (call.isSettled) return;
+      if (isClosed()) routed.reject(asLookupError(new RingraftError('CLOSED', 'the client was closed')));
+      else if (bucket === undefined) routed.reject(error ?? errorOf());
+      else if (routes.isLost(bucket)) this.find(routed, resume);
+      else resume(bucket);
+    };
+    const timer = clock.after(Math.max(0, call.deadlineMs - clock.nowMs()), () => end());
+    scope.add(() => timer.cancel());
+    this.shared(call, `${name} ${routes.generation}`, lookup).then(end, (error: Error) => end(undefined, error));
+  }
+
+  private shared({ bulk }: KeyCall, name: string, lookup: () => Promise<MapBucket | undefined>) {
+    if (bulk === undefined) return lookup();
+    const lookups = this.lookups.get(bulk) ?? new Map<string, Promise<MapBucket | undefined>>();
+    const outcome = lookups.get(name) ?? lookup();
+    this.lookups.set(bulk, lookups.set(name, outcome));
+    return outcome;
+  }
+}

@@ -1,0 +1,42 @@
+/**
+ * The client with which a node serves its APIs. Its calls are those of many programs and have passed the node's
+ * admission control, so it neither queues them nor copies their arguments.
+ */
+import type { Bus } from '../../protocol/transport/index.js';
+import { type Call, type CallSink, type ConnectOptions, dispatchTo, immediateCalls } from '../core/index.js';
+import { RoutingClient, type RoutingDeps } from './client.js';
+import { connectRouting } from './connect.js';
+
+export class NodeClient extends RoutingClient {
+  protected calls: CallSink;
+
+  constructor(deps: RoutingDeps, options: ConnectOptions) {
+    super(deps, options, false);
+    this.calls = immediateCalls(this.transport, deps.clock);
+  }
+
+  /** See `inOrder`. */
+  inOrder<T>(makeCalls: () => T): T {
+    const { calls } = this;
+    const batch: Call[] = [];
+    this.calls = { ...calls, submit: (call) => batch.push(call) };
+    try {
+      return makeCalls();
+    } finally {
+      this.calls = calls;
+      const nowMs = this.deps.clock.nowMs();
+      for (const call of batch) call.deadlineMs = nowMs + call.timeoutMs;
+      if (batch.length > 0) dispatchTo(this.transport, batch.length === 1 ? (batch[0] as Call) : batch);
+    }
+  }
+}
+
+export const connectNodeClient = (bus: Bus, options: ConnectOptions): Promise<NodeClient> =>
+  connectRouting(bus, options, (deps) => new NodeClient(deps, options));
+
+/**
+ * Runs the calls that `makeCalls` makes before it returns as one batch, so that they take effect in order. They must be
+ * single-key calls on one key, or transactions. A client other than a node's keeps that order by itself.
+ */
+export const inOrder = <T>(client: object, makeCalls: () => T): T =>
+  client instanceof NodeClient ? client.inOrder(makeCalls) : makeCalls();

@@ -1,0 +1,52 @@
+/** The routing layer's state of one single-key call. It is on the hot path, and the only object that a call needs for it. */
+import type { Happened, RingraftError } from '../../base/index.js';
+import type { MapBucket, OperationResult } from '../../protocol/wire/index.js';
+import type { Cancellable, KeyCall } from '../core/index.js';
+import { CallScope } from './call-scope.js';
+import type { OutcomeSink, PendingOperation } from './pending-operation.js';
+
+export type CallRouter = {
+  onFailure(routed: RoutedCall, error: Error): void;
+  cancel(pending: PendingOperation): Happened;
+};
+
+export class RoutedCall implements OutcomeSink, Cancellable {
+  /** The bucket that had the call's bucket name when its operation was built. */
+  bucket: MapBucket | undefined = undefined;
+  pending: PendingOperation | undefined = undefined;
+  private steps: CallScope | undefined = undefined;
+
+  constructor(
+    protected readonly router: CallRouter,
+    readonly call: KeyCall,
+  ) {
+    call.attempt = this;
+  }
+
+  /** Created on first use, because most calls are a single operation. */
+  get scope(): CallScope {
+    this.steps ??= new CallScope();
+    return this.steps;
+  }
+
+  succeed(_pending: PendingOperation, result: OperationResult): void {
+    this.resolve(result);
+  }
+
+  fail(_pending: PendingOperation, error: RingraftError): void {
+    this.router.onFailure(this, error);
+  }
+
+  resolve(result: OperationResult): void {
+    this.call.succeed(result);
+  }
+
+  reject(error: Error): void {
+    this.call.fail(error);
+  }
+
+  cancel(): Happened {
+    const happened = this.pending === undefined ? 'no' : this.router.cancel(this.pending);
+    return this.scope.cancel() === 'no' ? happened : 'unknown';
+  }
+}

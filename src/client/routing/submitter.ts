@@ -1,0 +1,73 @@
+/** Prepares operations for the pipeline, and runs those that are steps of a longer call. */
+import { type Clock, RingraftError } from '../../base/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import { type Operation, OperationKind } from '../../protocol/wire/index.js';
+import { checkSize, nameTrace, type TraceSource } from '../core/index.js';
+import { cancelledError } from './call-scope.js';
+import { prepareForLevel } from './feature-gates.js';
+import type { OldValues } from './old-values.js';
+import type { OperationPipeline } from './operation-pipeline.js';
+import { type OutcomeSink, PendingOperation } from './pending-operation.js';
+import type { RoutingTable } from './routing-table.js';
+import type { Submit } from './transactions/steps.js';
+import { isUnlookedFor, type UniqueWrites } from './unique/writes.js';
+
+export type SubmitterDeps = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly routes: RoutingTable;
+  readonly pipeline: OperationPipeline;
+  readonly oldValues: OldValues;
+  readonly traceparent: TraceSource | undefined;
+  readonly unique: () => UniqueWrites;
+  readonly checkOpen: () => void;
+};
+
+type Timing = Pick<PendingOperation, 'deadlineMs' | 'timeoutMs'>;
+
+export class Submitter {
+  constructor(private readonly deps: SubmitterDeps) {}
+
+  /** Throws if the operation is too large, or needs a higher feature level. */
+  prepare(operation: Operation, timing: Timing, sink: OutcomeSink, isLeaderless: boolean): PendingOperation {
+    const { bus, oldValues, routes } = this.deps;
+    checkSize(operation, bus.maxPayloadBytes, isLeaderless);
+    if (operation.maxOldValueBytes > 0) oldValues.prepare(operation);
+    if (operation.kind >= OperationKind.Purge || operation.lease !== undefined || operation.keepsTtl === true) {
+      prepareForLevel(operation, routes.map);
+    }
+    const { deadlineMs, timeoutMs } = timing;
+    return new PendingOperation(operation, ringHash(operation.key), deadlineMs, timeoutMs, sink, isLeaderless);
+  }
+
+  readonly submit: Submit = (operation, timeoutMs, scope) => {
+    const { clock, pipeline, unique, checkOpen, traceparent } = this.deps;
+    checkOpen();
+    nameTrace(operation, traceparent);
+    return new Promise((resolve, reject) => {
+      scope?.check();
+      if (!(timeoutMs > 0)) {
+        throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${timeoutMs}`);
+      }
+      const cancel = (): void => sink.fail(pending, cancelledError(pipeline.cancel(pending)));
+      const sink: OutcomeSink = {
+        scope,
+        succeed({ isWrite }, result) {
+          scope?.remove(cancel);
+          if (scope !== undefined && isWrite) scope.happened = 'unknown';
+          resolve(result);
+        },
+        fail({ deadlineMs }, error) {
+          scope?.remove(cancel);
+          if (scope !== undefined && error.happened === 'unknown') scope.happened = 'unknown';
+          if (!isUnlookedFor(error) || operation.stamp !== undefined) reject(error);
+          else resolve(unique().write(operation, deadlineMs, undefined, scope));
+        },
+      };
+      const pending = this.prepare(operation, { deadlineMs: clock.nowMs() + timeoutMs, timeoutMs }, sink, false);
+      scope?.add(cancel);
+      unique().submit(pending, pipeline);
+    });
+  };
+}

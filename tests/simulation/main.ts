@@ -103,10 +103,10 @@ async function manySeeds(given: Options): Promise<boolean> {
       sums.leaderlessReads += result.leaderless.reads;
       for (const name of summed) sums[name] += result[name];
       if (result.failure !== undefined) {
-        const { check } = result.failure;
+        const { check, message } = result.failure;
         failures.push({ seed: result.seed, check });
         // Report at once, because a long run may be stopped before its summary.
-        say(`seed ${result.seed} fails: ${check}`);
+        say(`seed ${result.seed} fails: ${given.mode.isCalls ? message : check}`);
       }
       if (result.isUnstable) unstable.push(result.seed);
       return failures.length < keptFailures;
@@ -127,8 +127,8 @@ async function manySeeds(given: Options): Promise<boolean> {
     const kinds = Object.entries(faults).map(([kind, count]) => `${kind} ${count}`);
     process.stdout.write(
       `${runs} seeds in ${Math.round(seconds)} s (${perSecond}/s), ${virtualHours} hours of cluster time\n` +
-        (isStore
-          ? `${pairs.text}operations judged: ${sums.operations}\n`
+        (isStore || given.mode.isCalls
+          ? `${isStore ? pairs.text : ''}operations judged: ${sums.operations}\n`
           : `operations checked for linearizability: ${sums.operations}, of them ${sums.proven} quorum reads and ${sums.aged} of one replica\n`) +
         `elections ${sums.elections}, snapshots ${sums.snapshots}, entries read back ${sums.entriesReadBack}, membership entries ${sums.configurations}, replicas rebuilt ${sums.repairs}${given.mode.isCluster ? `, map changes ${sums.mapChanges}` : ''}${given.mode.hasSplits ? `, splits ${sums.splits}` : ''}${given.mode.hasValueFiles ? `, value files taken back ${sums.valueFiles}` : ''}\n` +
         `leaderless buckets: ${sums.leaderlessWrites} writes, ${sums.leaderlessReads} reads judged\n` +
@@ -137,7 +137,8 @@ async function manySeeds(given: Options): Promise<boolean> {
     );
   }
   const first = failures.find(({ check }) => check !== 'determinism');
-  if (first !== undefined) await explain(first.seed, given);
+  // A failure of `--calls` has already printed the history of its key.
+  if (first !== undefined && !given.mode.isCalls) await explain(first.seed, given);
   return failures.length === 0;
 }
 

@@ -1,4 +1,5 @@
 /** The kinds of simulation that a seed can be run in. */
+import { runCallsSeed } from './calls/simulation.js';
 import { runClusterSeed } from './cluster-simulation.js';
 import type { RunOptions, RunResult } from './run.js';
 import { runSeed } from './simulation.js';
@@ -7,6 +8,8 @@ import { runStoreSeed } from './store/simulation.js';
 export type Mode = RunOptions & {
   /** Runs whole nodes of a self-managed cluster instead of bare hosts. */
   readonly isCluster?: boolean;
+  /** Runs one client's overlapping calls. */
+  readonly isCalls?: boolean;
 };
 
 /** A result without its history, which is needed only to explain a failure. */
@@ -16,6 +19,7 @@ export type SeedResult = Omit<RunResult, 'history'> & {
 };
 
 export function runInMode(seed: number, mode: Mode): Promise<RunResult> {
+  if (mode.isCalls === true) return runCallsSeed(seed, mode);
   if (mode.preset !== undefined) return runStoreSeed(seed, mode);
   return mode.isCluster === true ? runClusterSeed(seed, mode) : runSeed(seed, mode);
 }

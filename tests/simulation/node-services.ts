@@ -8,6 +8,7 @@ export type ServiceSettings = Partial<
 >;
 
 export class NodeServices {
+  running: Services | undefined;
   private readonly stopping = new AbortController();
   private started: Promise<Services | undefined> | undefined;
 
@@ -23,6 +24,13 @@ export class NodeServices {
       Promise.reject(new RingraftError('UNREACHABLE', `no network leads to ${from}`));
     const ports = { ...this.ports, stopping: this.stopping.signal, connectRemote, ...settings };
     this.started ??= startServices(this.host, ports, { ...this.config, subjectPrefix: 'kv', ...settings });
+    // The caller handles a rejection.
+    this.started.then(
+      (services) => {
+        this.running = services;
+      },
+      () => {},
+    );
     return this.started;
   }
 

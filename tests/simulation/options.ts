@@ -1,6 +1,7 @@
 /** The command line of `npm run sim`. */
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
+import { callFaultKinds } from './calls/simulation.js';
 import { usualClusterKinds } from './cluster-simulation.js';
 import { clusterKinds, type FaultKind, faultKinds, furtherKinds } from './faults.js';
 import type { Mode } from './mode.js';
@@ -17,6 +18,7 @@ safety properties after every event, that all replicas converge, and that the cl
   --store          the whole store: each seed picks features, bucket settings and admin commands
   --on A,B         with --store: enable these features in every seed. The flags below are presets for it
   --off A,B        with --store: disable these features in every seed; "others" stands for all that are not enabled
+  --calls          one program's overlapping, aborted and timed-out calls; the seed picks the client and the scenario
   --cluster        self-managing clusters: nodes join, leave and die, shards are moved
   --splits         as --cluster, and shards are split: with watchers, transactions or leaderless buckets in turn
   --value-files    as --cluster, or with --splits, and nearly all values are stored in value files
@@ -68,6 +70,7 @@ function checkFlags(given: ReadonlySet<string>): void {
     const flag = flags.find((name) => given.has(name));
     if (flag !== undefined) throw new RangeError(`--${flag} ${reason}`);
   };
+  if (given.has('calls')) refuse(['store', 'residents', ...Object.keys(presets)], 'cannot be combined with --calls');
   const isStore = given.has('store');
   const hasWholeNodes = clusterFlags.some((flag) => given.has(flag));
   if (!isStore) refuse(['on', 'off'], 'needs --store');
@@ -110,6 +113,7 @@ export function parseOptions(args: readonly string[]) {
     tokens: true,
     options: {
       store: { type: 'boolean', default: false },
+      calls: { type: 'boolean', default: false },
       on: { type: 'string' },
       off: { type: 'string' },
       seeds: { type: 'string', default: '200' },
@@ -152,7 +156,11 @@ export function parseOptions(args: readonly string[]) {
   };
   const list = (name: 'faults' | 'with' | 'without'): readonly FaultKind[] | undefined =>
     values[name]?.split(',').map((kind) => {
-      if (![...faultKinds, ...clusterKinds, ...furtherKinds].some((known) => known === kind))
+      if (
+        ![...faultKinds, ...clusterKinds, ...furtherKinds, ...(values.calls ? callFaultKinds : [])].some(
+          (known) => known === kind,
+        )
+      )
         throw new RangeError(`--${name}: no fault is called ${kind}`);
       return kind as FaultKind;
     });
@@ -164,15 +172,17 @@ export function parseOptions(args: readonly string[]) {
     return known;
   });
   if (values.output !== 'text' && values.output !== 'json') throw new RangeError('-o is text or json');
-  const isCluster = values.store || values.cluster || values.splits || values['value-files'];
+  const isCluster = values.calls || values.store || values.cluster || values.splits || values['value-files'];
   const without = list('without') ?? [];
   const ofWholeNodes = [...(list('faults') ?? []), ...(list('with') ?? [])].find(
     (kind) => kind !== 'lost-answers' && !faultKinds.some((usual) => usual === kind),
   );
   if (!isCluster && ofWholeNodes !== undefined) throw new RangeError(`the fault ${ofWholeNodes} needs --cluster`);
+  const usualKinds = values.calls ? callFaultKinds : isCluster ? usualClusterKinds : faultKinds;
   const mode: Mode = {
     ...(values.store && { preset: presetOf(given, values) }),
     isCluster,
+    isCalls: values.calls,
     isDense: values.dense,
     variant: number('variant', 0),
     hasSplits: values.splits,
@@ -182,9 +192,7 @@ export function parseOptions(args: readonly string[]) {
     isWatched: values.watched,
     isIndexed: values.indexed,
     hasTransactions: values.transactions,
-    kinds: [...(list('faults') ?? (isCluster ? usualClusterKinds : faultKinds)), ...(list('with') ?? [])].filter(
-      (kind) => !without.includes(kind),
-    ),
+    kinds: [...(list('faults') ?? usualKinds), ...(list('with') ?? [])].filter((kind) => !without.includes(kind)),
     ...(values['shared-since'] === undefined ? {} : { sharedSince: number('shared-since', 1) }),
   };
   return {

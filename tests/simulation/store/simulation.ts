@@ -2,8 +2,6 @@
  * One seeded run of the whole store. The seed draws the enabled features, the bucket settings, the operator's actions
  * and the faults. All workloads use the same buckets, and their clients outlive every fault (docs/testing.md).
  */
-import crypto from 'node:crypto';
-import { syncBuiltinESMExports } from 'node:module';
 import { crc32 } from 'node:zlib';
 import { messageOf } from '../../../src/base/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
@@ -16,6 +14,7 @@ import { usualClusterKinds } from '../cluster-simulation.js';
 import { type Fault, isAction } from '../faults.js';
 import type { RunOptions, RunResult } from '../run.js';
 import { noTransactions } from '../transaction-load.js';
+import { countUuids } from '../uuids.js';
 import { World } from '../world.js';
 import { AtRest } from './at-rest.js';
 import { drawFeatures, Effects } from './features.js';
@@ -29,28 +28,16 @@ import { machines, Site } from './site.js';
 import { judgeTables } from './tables.js';
 import { Workloads } from './workloads.js';
 
-/** An application's client names its transactions by UUIDs, which end up in the log. */
-function countedUuids(): typeof crypto.randomUUID {
-  let count = 0;
-  return () => `00000000-0000-4000-8000-${String(++count).padStart(12, '0')}`;
-}
-
-function useUuids(randomUUID: typeof crypto.randomUUID): void {
-  Object.assign(crypto, { randomUUID });
-  syncBuiltinESMExports();
-}
-
 export async function runStoreSeed(seed: number, options: RunOptions = {}): Promise<RunResult> {
   await initHash();
   const real = { ...gzip };
-  const { randomUUID } = crypto;
   Object.assign(gzip, gzipAtOnce);
-  useUuids(countedUuids());
+  const restoreUuids = countUuids();
   try {
     return await new StoreSimulation(seed, options).result();
   } finally {
     Object.assign(gzip, real);
-    useUuids(randomUUID);
+    restoreUuids();
   }
 }
 

@@ -4,7 +4,7 @@
  */
 
 import { newestFeatureLevel, supports } from '../../../src/base/index.js';
-import { type RingraftClient } from '../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
 import type { OrderedReads } from '../../../src/node/watch/index.js';
 import { levelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
@@ -47,6 +47,8 @@ export type SiteParts = {
   readonly maxLosses: number;
   /** The NATS server has the smallest `max_payload` that a node accepts. */
   readonly hasSmallMessages: boolean;
+  /** The numbers of shards to draw from. */
+  readonly shardCounts?: readonly number[];
 };
 
 type Founding = {
@@ -170,12 +172,12 @@ export class Site {
   }
 
   private found(level: number, { letter = 'n', replaces = [], afterMs = 0 }: Founding = {}): void {
-    const { world, trace, settings } = this.parts;
+    const { world, trace, settings, shardCounts = [1, 2, 3] } = this.parts;
     const founders = world.pick([3, 3, 4]);
     const cluster = new SimCluster(
       world,
       {
-        ...{ founders, spares: machines - founders, shards: world.pick([1, 2, 3]), replication: 3 },
+        ...{ founders, spares: machines - founders, shards: world.pick(shardCounts), replication: 3 },
         ...{ settings, network: this.network, letter: this.source === undefined ? letter : 'm' },
         management: { downAfterMs: world.pick([3000, 6000]), maxMoves: world.pick([1, 4]), ...leadersOf(world.seed) },
         gossip: { periodMs: 500, pingTimeoutMs: 100 },

@@ -1,0 +1,122 @@
+/** The process of the program under test. It counts its timers and subscriptions, and has an uplink that can be slow. */
+import { type Clock, systemClock, systemRandom } from '../../../src/base/index.js';
+import {
+  type BusSubscription,
+  type Lane,
+  type PublishOptions,
+  TrafficMeter,
+} from '../../../src/protocol/transport/index.js';
+import type { Life } from '../life.js';
+import { Endpoint, type Network } from '../network.js';
+import type { Undo } from '../patching.js';
+import type { World } from '../world.js';
+
+const controlLineBytes = 100;
+/** A pong follows the denials of earlier messages, which take as long. */
+const roundTripMs = 1;
+
+export class ClientBus extends Endpoint {
+  bytesPerMs = Number.POSITIVE_INFINITY;
+  publishedBytes = 0;
+  onPublish: (subject: string, payload: Buffer) => void = () => {};
+  /** The subject of each open subscription. */
+  readonly subscriptions = new Map<BusSubscription, string>();
+  private readonly meter = new TrafficMeter(() => this.flush());
+  private readonly world: World;
+  private backlogEndMs = 0;
+  private connections = 0;
+  private isClosed = false;
+
+  constructor(network: Network, life: Life) {
+    super(network, life.name, life);
+    this.world = network.world;
+  }
+
+  traffic(): TrafficMeter {
+    return this.meter;
+  }
+
+  override subscribe(...[lane, subject, handler, options]: Parameters<Endpoint['subscribe']>): BusSubscription {
+    const receive: typeof handler = (message) => {
+      this.meter.onReceived(message.payload.length);
+      handler(message);
+    };
+    const subscription = super.subscribe(lane, subject, receive, options);
+    this.subscriptions.set(subscription, subject);
+    const ended = (): BusSubscription => {
+      this.subscriptions.delete(subscription);
+      return subscription;
+    };
+    return { unsubscribe: () => ended().unsubscribe(), drain: () => ended().drain() };
+  }
+
+  override publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {
+    const { world, connections } = this;
+    if (payload.length > this.maxPayloadBytes) super.publish(lane, subject, payload, options);
+    if (!this.connected || this.isClosed) return;
+    this.onPublish(subject, payload);
+    this.publishedBytes += payload.length;
+    const startMs = Math.max(this.backlogEndMs, world.nowMs);
+    this.backlogEndMs = startMs + (payload.length + controlLineBytes) / this.bytesPerMs;
+    world.at(this.backlogEndMs - world.nowMs, () => {
+      if (connections === this.connections) super.publish(lane, subject, payload, options);
+    });
+    this.meter.onSent(payload.length);
+  }
+
+  /** The backlog is lost with the connection. */
+  override setConnected(connected: boolean): void {
+    if (!connected) {
+      this.connections++;
+      this.backlogEndMs = 0;
+    }
+    super.setConnected(connected);
+  }
+
+  override flush(): Promise<void> {
+    const backlogMs = Math.max(0, this.backlogEndMs - this.world.nowMs);
+    return new Promise((resolve) => this.life.schedule(backlogMs + roundTripMs, resolve));
+  }
+
+  override async close(): Promise<void> {
+    this.isClosed = true;
+    await this.flush();
+    await super.close();
+  }
+}
+
+/** The SDK uses the system's clock and random numbers, so a run replaces them. Nodes have their own. */
+export class ClientTimers {
+  private readonly armed = new Set<{ readonly delayMs: number; readonly action: () => void }>();
+
+  install(world: World, { clock }: Life): Undo {
+    const real = { clock: { ...systemClock }, random: { ...systemRandom } };
+    const after: Clock['after'] = (delayMs, action) => {
+      const entry = { delayMs, action };
+      this.armed.add(entry);
+      const timer = clock.after(delayMs, () => {
+        this.armed.delete(entry);
+        action();
+      });
+      return {
+        cancel: () => {
+          this.armed.delete(entry);
+          timer.cancel();
+        },
+      };
+    };
+    const random = world.fork();
+    Object.assign(systemClock, clock, { after });
+    Object.assign(systemRandom, { nextU32: () => random.nextU32() });
+    return () => {
+      Object.assign(systemClock, real.clock);
+      Object.assign(systemRandom, real.random);
+    };
+  }
+
+  /** Describes a timer that would keep the process alive. */
+  get leftover(): string | undefined {
+    const [timer] = this.armed;
+    return timer && `the client has a timer of ${timer.delayMs} ms: ${String(timer.action).slice(0, 200)}`;
+  }
+}

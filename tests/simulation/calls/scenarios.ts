@@ -1,0 +1,210 @@
+/** The conditions under which a program runs, with the checks that hold only under each of them. */
+import { messageOf } from '../../../src/base/index.js';
+import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
+import { ringHash } from '../../../src/protocol/ring/index.js';
+import type { MapShard } from '../../../src/protocol/wire/index.js';
+import { Violation } from '../checks.js';
+import type { Fault } from '../faults.js';
+import type { Undo } from '../patching.js';
+import { Program } from '../store/program.js';
+import type { ClientBus } from './client-process.js';
+import type { Context } from './context.js';
+import type { Target } from './ledger.js';
+import type { ScenarioKind } from './plan.js';
+import { numbered, type StoreProgram } from './store-program.js';
+
+export type Stage = {
+  readonly context: Context;
+  readonly bus: ClientBus;
+  readonly call: (target: Target) => void;
+  /** Undefined for `ringraft/kv`. */
+  readonly sdk: StoreProgram | undefined;
+  readonly faults: readonly Fault[];
+};
+
+export const faultsMs = 4000;
+/** 2 Mbit/s. */
+const slowBytesPerMs = 250;
+/** A call that takes longer on a healthy shard is starved. */
+const maxServiceMs = 1500;
+/** The documented time until `isCurrent` is false, after the leader has stepped down. */
+const noticeMs = 3000 + 2000;
+
+/** Makes several calls in one turn, most of them on one key. */
+export function burst({ context, call }: Stage): void {
+  const { world } = context;
+  const hot = context.target();
+  for (let left = world.pick([1, 1, 2, 3, 6, 16]); left > 0; left--) call(world.chance(0.6) ? hot : context.target());
+}
+
+async function load(stage: Stage, forMs: number, bursts: number): Promise<void> {
+  const { world } = stage.context;
+  for (const endMs = world.nowMs + forMs; world.nowMs < endMs; ) {
+    burst(stage);
+    await world.sleep(world.fraction() * world.pick([3, (4 * forMs) / bursts]));
+  }
+}
+
+/** Another client's transactions lock the hot keys without changing them. */
+async function contend({ context }: Stage, forMs: number): Promise<void> {
+  const { site, world } = context;
+  const endMs = world.nowMs + forMs;
+  const rival = await Program.start(site, 'rival', true);
+  await rival.repeat(
+    () => world.nowMs < endMs,
+    forMs / 15,
+    async () => {
+      const { bucket, key } = context.target();
+      await rival.keys.transact(bucket, {
+        do: [
+          { op: 'get', key },
+          { op: 'incr', key: `rival-${world.between(0, 5)}` },
+        ],
+      });
+    },
+  );
+}
+
+const isIn = ({ arcStart, arcEnd }: MapShard, key: string): boolean => {
+  const position = ringHash(Buffer.from(key));
+  return position >= arcStart && position < arcEnd;
+};
+
+/** Makes the replicas of one shard deaf to each other, while their nodes serve the other shards. */
+function silence({ site }: Context, { id }: MapShard): Undo {
+  site.trace('fault', `shard ${id} is down`);
+  const groups = site.cluster.nodes.flatMap(({ host }) => [...(host?.replicas() ?? [])]);
+  const rafts = groups.filter(({ shardId }) => shardId === id).map(({ raft }) => raft);
+  for (const raft of rafts) raft.step = () => {};
+  return () => {
+    for (const raft of rafts) Reflect.deleteProperty(raft, 'step');
+  };
+}
+
+/** Checks that calls on `key` are served, and that a lock in its shard is kept, while `work` runs. */
+async function expectService(
+  { world }: Context,
+  sdk: StoreProgram,
+  key: string,
+  work: () => Promise<unknown>,
+): Promise<void> {
+  const bucket = sdk.bucket('sharded');
+  const held = await bucket.lock(key, { ttl: 2000 });
+  let isOver = false;
+  const probe = async (): Promise<void> => {
+    while (!isOver) {
+      await bucket.incr(key, 1, { timeout: maxServiceMs }).catch((error: unknown) => {
+        throw new Violation('starvation', `a call to a healthy shard fails: ${messageOf(error)}`);
+      });
+      await world.sleep(200);
+      if (!held.isHeld) throw new Violation('starvation', `a lock is lost: ${messageOf(held.signal.reason)}`);
+    }
+  };
+  const working = work().finally(() => {
+    isOver = true;
+  });
+  await Promise.all([working, probe()]);
+  await held.release();
+}
+
+async function expectNotCurrent({ context, sdk }: Stage, buckets: readonly string[]): Promise<void> {
+  await context.world.sleep(noticeMs);
+  for (let looks = 0; looks < 100; looks++) {
+    const current = buckets.find((bucket) => sdk?.replicaOf(bucket).isCurrent);
+    if (current !== undefined) throw new Violation('isCurrent', `the replica of ${current} is current without a shard`);
+    await context.world.sleep(20);
+  }
+}
+
+async function healthy(stage: Stage): Promise<void> {
+  await Promise.all([load(stage, 1500, 50), contend(stage, 1500)]);
+}
+
+async function troubleClient({ context, bus }: Stage): Promise<void> {
+  const { world, site } = context;
+  await world.sleep(world.between(0, faultsMs - 1000));
+  const kind = world.pick(['reconnect', 'reconnect', 'slow link', 'shard down', 'none']);
+  site.trace('fault', `of the client: ${kind}`);
+  if (kind === 'reconnect') bus.setConnected(false);
+  if (kind === 'slow link') bus.bytesPerMs = world.pick([5, slowBytesPerMs]);
+  const undo = kind === 'shard down' ? silence(context, world.pick(site.cluster.map.shards)) : undefined;
+  await world.sleep(world.pick([5, 200, 1000]));
+  undo?.();
+  bus.setConnected(true);
+  bus.bytesPerMs = Number.POSITIVE_INFINITY;
+}
+
+async function faults(stage: Stage): Promise<void> {
+  const { context } = stage;
+  context.isHealthy = false;
+  context.site.beginFaults(stage.faults);
+  if (context.world.chance(0.5)) context.spawn('the rival', contend(stage, faultsMs));
+  await Promise.all([load(stage, faultsMs, 70), troubleClient(stage), troubleClient(stage)]);
+  context.site.endFaults();
+  await load(stage, 300, 5);
+}
+
+async function shardDown(stage: Stage): Promise<void> {
+  const { context, sdk } = stage;
+  const { world, site } = context;
+  const shard = world.pick(site.cluster.map.shards);
+  await sdk?.replicaOf('sharded').ready;
+  context.isHealthy = false;
+  const undo = silence(context, shard);
+  if (sdk !== undefined) {
+    const keys = numbered('web.cold.', 2000);
+    const stuck = keys.filter((key) => isIn(shard, key)).slice(0, sdk.maxInFlight + 20);
+    const flood = (): Promise<unknown> =>
+      world.chance(0.3)
+        ? sdk.calls.putMany('sharded', stuck.slice(0, sdk.maxInFlight), {})
+        : Promise.all(stuck.map((key) => sdk.calls.get({ bucket: 'sharded', key }, {})));
+    const healthyKey = keys.find((key) => !isIn(shard, key)) as string;
+    await Promise.all([expectService(context, sdk, healthyKey, flood), expectNotCurrent(stage, ['sharded'])]);
+  }
+  await load(stage, 1000, 15);
+  undo();
+  await load(stage, 1000, 10);
+}
+
+/** All nodes of one shard are down. */
+async function outage(stage: Stage): Promise<void> {
+  const { context, sdk } = stage;
+  const { world, site } = context;
+  const buckets = ['sharded', 'leaderless'];
+  for (const bucket of buckets) await sdk?.replicaOf(bucket).ready;
+  await load(stage, 100, 8);
+  context.isHealthy = false;
+  const isFrozen = world.chance(0.5);
+  for (const id of replicaNodesOf(world.pick(site.cluster.map.shards))) {
+    if (isFrozen) site.cluster.node(id).life?.pause();
+    else site.cluster.node(id).crash(false);
+  }
+  await Promise.all([load(stage, noticeMs + 1500, 20), expectNotCurrent(stage, buckets)]);
+  site.endFaults();
+  await load(stage, 1500, 20);
+}
+
+/** An import that needs longer than the timeout must get through, without being sent twice. */
+async function slowLink(stage: Stage): Promise<void> {
+  const { context, sdk, bus } = stage;
+  bus.bytesPerMs = slowBytesPerMs;
+  if (sdk !== undefined) {
+    const importBytes = 1_200_000;
+    const valueBytes = context.world.pick([4000, 30_000]);
+    const keys = numbered('web.cold.', importBytes / valueBytes);
+    const before = bus.publishedBytes;
+    await expectService(context, sdk, 'web.probe', () => sdk.calls.putMany('sharded', keys, {}, valueBytes));
+    const sent = bus.publishedBytes - before;
+    if (sent > 1.5 * importBytes) throw new Violation('resending', `an import of ${importBytes} bytes sent ${sent}`);
+  }
+  context.isHealthy = false;
+  await load(stage, 500, 20);
+}
+
+export const scenarios: Readonly<Record<ScenarioKind, (stage: Stage) => Promise<void>>> = {
+  healthy,
+  faults,
+  outage,
+  'shard-down': shardDown,
+  'slow-link': slowLink,
+};

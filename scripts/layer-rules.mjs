@@ -282,14 +282,18 @@ export const allowed = {
   'harness/chaos': [
     'base',
     'base/text',
+    'client/api',
     'client/connection',
     'client/core',
     'client/sdk',
     'harness/checker',
+    'protocol/config',
     'protocol/ring',
+    'protocol/transport',
     'protocol/wire',
     'tools/faults',
     'tools/local-cluster',
+    'tools/security',
     'tools/terminal',
   ],
   'harness/benchmarks': [

@@ -45,6 +45,8 @@ export const lies = [
   'blindSwap',
   /** The tokens of a list change places. */
   'reordered',
+  /** A call does not wait for its client's earlier calls on the key. */
+  'overtaking',
   /** Money vanishes. */
   'leakingBank',
   /** An old key loses its value. */
@@ -97,6 +99,10 @@ export class ChaosStore {
   private revision = 0;
   /** Hosts whose calls get no response. Half of their writes are applied anyway. */
   readonly silent = new Set<string>();
+  /** While it is false, no write gets a response. */
+  acceptsWrites = true;
+  /** How many calls have had to wait for an earlier call on their key. */
+  queuedCalls = 0;
   liesTold = 0;
 
   constructor(private readonly options: StoreOptions) {}
@@ -148,7 +154,7 @@ export class ChaosStore {
   /** Simulates a round trip. The operation takes effect between the request and the response. */
   async serve<T>(host: string, isWrite: boolean, timeoutMs: number, act: () => T): Promise<T> {
     await pause(this.clock, this.between(...latencyMs));
-    if (this.silent.has(host)) {
+    if (this.silent.has(host) || (isWrite && !this.acceptsWrites)) {
       if (isWrite && this.between(0, 1) === 0) act();
       await pause(this.clock, timeoutMs);
       throw new RingraftError('TIMEOUT', 'no answer', { happened: isWrite ? 'unknown' : 'no' });
@@ -288,6 +294,7 @@ const storeMap = aClusterMap(
 
 /** The part of the client API that the workloads use. */
 class StoreClient {
+  private readonly pending = new Set<{ key: Key; isWrite: boolean; result: Promise<unknown> }>();
   private readonly seen = new Map<string, number>();
 
   constructor(
@@ -306,19 +313,31 @@ class StoreClient {
     this.seen.set(name, Math.max(revision, this.seen.get(name) ?? 0));
   }
 
+  /** As in the real client, only reads of one key overlap, and the wait counts against the timeout. */
+  private inTurn<T>(key: Key, isWrite: boolean, timeoutMs: number, act: () => T): Promise<T> {
+    const { store, host } = this;
+    const deadlineMs = store.clock.nowMs() + timeoutMs;
+    const serve = () => store.serve(host, isWrite, Math.max(0, deadlineMs - store.clock.nowMs()), act);
+    const earlier = [...this.pending].filter((call) => call.key === key && (isWrite || call.isWrite));
+    const waits = earlier.length > 0 && !store.lies('overtaking');
+    if (waits) store.queuedCalls++;
+    const result = waits ? Promise.allSettled(earlier.map((call) => call.result)).then(serve) : serve();
+    const call = { key, isWrite, result };
+    this.pending.add(call);
+    return result.finally(() => this.pending.delete(call));
+  }
+
   async lookUp(_bucket: string, key: Key, options: ReadOptions = {}): Promise<LookUpResult> {
     const { consistency = 'linearizable', timeoutMs = 1000 } = options;
     const seen = this.seen.get(String(key)) ?? 0;
-    const result = await this.store.serve(this.host, false, timeoutMs, () =>
-      this.store.read(String(key), consistency, seen),
-    );
+    const result = await this.inTurn(key, false, timeoutMs, () => this.store.read(String(key), consistency, seen));
     this.note(key, result.item?.revision ?? 0);
     return result;
   }
 
   private async write<T extends { revision: number }>(key: Key, options: WriteOptions, act: () => T): Promise<T> {
     const { timeoutMs = 1000, requestId } = options;
-    const result = await this.store.serve(this.host, true, timeoutMs, () => this.store.once(requestId, act));
+    const result = await this.inTurn(key, true, timeoutMs, () => this.store.once(requestId, act));
     this.note(key, result.revision);
     return result;
   }

@@ -1,6 +1,6 @@
 /** A named client of the cluster. Its calls never throw: each one is recorded as an operation with an outcome. */
 import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
-import type { LookUpResult, RingraftClient, WriteOptions } from '../../client/core/index.js';
+import type { KeyClient, LookUpResult, WriteOptions } from '../../client/core/index.js';
 import { judgeAnswer } from './judges/index.js';
 import type { Answer, Call, Joint, Operation, Outcome, Violation, WorkloadName } from './operation.js';
 import { callInWords, keyName } from './operation-text.js';
@@ -8,6 +8,7 @@ import { callInWords, keyName } from './operation-text.js';
 export type CallerParts = {
   readonly clock: Clock;
   readonly bucket: string;
+  readonly usesApi: boolean;
   /** The reading of `clock` at the start of the run. */
   readonly startedMs: number;
   readonly shardOf: (key: string) => number;
@@ -23,7 +24,7 @@ export class Caller {
   constructor(
     readonly name: string,
     readonly host: string,
-    readonly client: RingraftClient,
+    readonly client: KeyClient,
     private readonly parts: CallerParts,
   ) {}
 
@@ -47,12 +48,23 @@ export class Caller {
     call: Call | Joint,
     act: () => Promise<Answer>,
   ): Promise<Operation> {
-    const { shardOf, record, report } = this.parts;
+    const { shardOf, record, report, usesApi } = this.parts;
     const startMs = this.nowMs();
     const outcome = await this.outcomeOf(workload, key, call, act);
     const endMs = this.nowMs();
     const { name: client, host } = this;
-    const operation = { workload, client, host, shard: shardOf(key), key, call, startMs, endMs, outcome };
+    const operation = {
+      workload,
+      client,
+      host,
+      shard: shardOf(key),
+      key,
+      call,
+      startMs,
+      endMs,
+      outcome,
+      ...(usesApi && { usesApi }),
+    };
     record(operation);
     for (const violation of judgeAnswer(operation)) report(violation);
     return operation;

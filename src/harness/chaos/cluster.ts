@@ -1,19 +1,23 @@
 /** The cluster of a chaos run: real processes, one nats-server per node, and all files in one directory. */
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { nodeId, RingraftError } from '../../base/index.js';
+import { connectRequests } from '../../client/api/index.js';
 import {
   type ChangesConnection,
   type ConnectRequest,
   connect,
   connectForChanges,
 } from '../../client/connection/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { KeyClient, RingraftClient } from '../../client/core/index.js';
+import { loadConfig } from '../../protocol/config/index.js';
+import { connectNats } from '../../protocol/transport/index.js';
 import type { LeadersSetting } from '../../protocol/wire/index.js';
 import { brokerOf, type FaultTarget, SmallDisk } from '../../tools/faults/index.js';
 import {
   type Backend,
+  freePorts,
   type LocalState,
   localFaultTarget,
   startLocalCluster,
@@ -21,6 +25,13 @@ import {
   systemPorts,
   untilReady,
 } from '../../tools/local-cluster/index.js';
+import {
+  applicationUser,
+  configFileOf,
+  createSecureDirectory,
+  parseGrant,
+  type UserName,
+} from '../../tools/security/index.js';
 import { connectJetStream, type JetStreamConnection } from './jetstream/index.js';
 import { orderedHistory } from './judges/index.js';
 import { ContenderThread, lockBucketTtlMs } from './locking/index.js';
@@ -42,6 +53,8 @@ export type ChaosClusterOptions = {
   readonly hasBucketLimits: boolean;
   /** Serves JetStream clients without a domain, and creates an ordered bucket for them. */
   readonly hasJetStream: boolean;
+  /** Gives the cluster TLS and logins, as `kvctl init --secure` does, with one application for all buckets. */
+  readonly isSecured: boolean;
 };
 
 /** WAL segments are small, so that a node notices a full disk within seconds. */
@@ -82,6 +95,20 @@ const bucketLimitsOf = (shards: number) => ({
   locks: { ttlMs: lockBucketTtlMs, history: 4, maxBytes: shards * 1024 * 1024 },
 });
 
+const applicationName = 'chaos';
+const application = applicationUser(applicationName);
+
+/** Writes the keys and the configuration of each user. The topology overrides the ports. */
+async function writeLogins(
+  directory: string,
+  config: { readonly cluster: string; readonly buckets: readonly { readonly name: string }[] },
+): Promise<void> {
+  const applications = [{ name: applicationName, grants: config.buckets.map(({ name }) => parseGrant(name)) }];
+  const [port = 0, leafPort = 0] = await freePorts(2);
+  const state = { cluster: config.cluster, subjectPrefix: 'kv', hosts: [], port, leafPort, applications };
+  await createSecureDirectory(directory, state, config, { nowMs: Date.now(), force: true });
+}
+
 export class ChaosCluster {
   readonly ground: FaultTarget;
 
@@ -100,7 +127,8 @@ export class ChaosCluster {
     const limits = options.hasBucketLimits ? bucketLimitsOf(shards) : undefined;
     const ordered = { name: orderedBucket, id: merging.length + 4, ordered: true, history: orderedHistory };
     mkdirSync(directory, { recursive: true });
-    const configPath = join(directory, 'cluster.config.json');
+    const secureDirectory = options.isSecured ? resolve(directory, 'keys') : undefined;
+    const configPath = join(secureDirectory ?? directory, configFileOf('node'));
     const config = {
       cluster: 'chaos',
       shards,
@@ -117,12 +145,13 @@ export class ChaosCluster {
       wal: { segmentBytes },
       management: { downAfterMs, leaders: options.leaders },
     };
-    writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
+    if (secureDirectory === undefined) writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
+    else await writeLogins(secureDirectory, config);
     const stateDirectory = join(directory, 'cluster');
     rmSync(join(stateDirectory, 'data'), { recursive: true, force: true });
     const disks = options.hasRealDisks ? mountDisks(stateDirectory, config.nodes) : new Map<string, SmallDisk>();
     try {
-      const wanted = { configPath, stateDirectory, port: 0, fresh: false, backend };
+      const wanted = { configPath, stateDirectory, secureDirectory, port: 0, fresh: false, backend };
       const state = await startLocalCluster(wanted, process.env, systemPorts);
       const cluster = new ChaosCluster(state, stateDirectory, disks);
       await untilReady(stateDirectory, state, (_, timeoutMs) => cluster.connect(undefined, timeoutMs), systemPorts);
@@ -140,7 +169,17 @@ export class ChaosCluster {
    */
   connect(node: string | undefined, timeoutMs: number, only?: string): Promise<RingraftClient> {
     const asked = only === undefined ? {} : { node: nodeId(only) };
-    return connect({ ...this.requestOf(node, timeoutMs), ...asked });
+    return connect({ ...this.requestOf(node, timeoutMs, 'admin'), ...asked });
+  }
+
+  /** Returns a function that connects the application to the broker of a node, or undefined if the cluster is not secured. */
+  applicationConnector(timeoutMs: number): ((node: string) => Promise<KeyClient>) | undefined {
+    if (this.state.secureDirectory === undefined) return undefined;
+    return async (node) => {
+      const { config, servers } = this.requestOf(node, timeoutMs);
+      const bus = await connectNats({ ...config?.nats, servers, connectTimeoutMs: timeoutMs }, ['client']);
+      return connectRequests(bus, { prefix: 'kv', timeoutMs, ownsBus: true });
+    };
   }
 
   /** Connects a watcher to the broker of `node`. */
@@ -150,21 +189,29 @@ export class ChaosCluster {
 
   /** Connects a JetStream client to the broker of `node`. */
   connectForJetStream(node: string, timeoutMs: number): Promise<JetStreamConnection> {
-    return connectJetStream(this.requestOf(node, timeoutMs).servers ?? [], timeoutMs);
+    return connectJetStream(this.requestOf(node, timeoutMs));
   }
 
   /** Returns a function that starts a lock contender on the broker of a given host. */
   contend(timeoutMs: number): Contend {
     return (host, work, ports) => {
       const { servers, cluster } = this.requestOf(host, timeoutMs);
-      return ContenderThread.start({ servers, cluster, bucket: lockBucket, timeoutMs }, work, ports);
+      const config = this.configPathOf(application);
+      return ContenderThread.start({ servers, config, cluster, bucket: lockBucket, timeoutMs }, work, ports);
     };
   }
 
-  private requestOf(node: string | undefined, timeoutMs: number): ConnectRequest {
+  private configPathOf(user: UserName): string | undefined {
+    const { secureDirectory } = this.state;
+    return secureDirectory && join(secureDirectory, configFileOf(user));
+  }
+
+  private requestOf(node: string | undefined, timeoutMs: number, user = application): ConnectRequest {
     const wanted = this.state.brokers.filter(({ name }) => node === undefined || name === brokerOf(node));
     if (wanted.length === 0) throw new RingraftError('BAD_REQUEST', `there is no node ${node}`);
-    return { config: undefined, servers: wanted.map(({ url }) => url), cluster: this.state.cluster, timeoutMs };
+    const path = this.configPathOf(user);
+    const config = path === undefined ? undefined : loadConfig(path);
+    return { config, servers: wanted.map(({ url }) => url), cluster: this.state.cluster, timeoutMs };
   }
 
   /** The nodes and brokers that exited although the harness did not stop them. */

@@ -124,6 +124,7 @@ class Session {
       directory: this.directory,
       hosts: cluster.ground.nodes,
       connect: (host) => cluster.connect(host, this.limits.clientMs),
+      connectApplication: cluster.applicationConnector(this.limits.clientMs),
       bucket: chaosBucket,
       watched: {
         name: watchedBucket,
@@ -176,6 +177,7 @@ class Session {
       shards: new Shards(map, `m${this.flags.seed.toString(36)}`),
       perSecond: mergingRate,
       connect: (host, node) => cluster.connect(host, this.limits.clientMs, node),
+      connectApplication: cluster.applicationConnector(this.limits.clientMs),
       record: (line) => recorder.line(line),
       onViolation: (workload, what) => this.say(`VIOLATION ${workload}: ${what}`),
     });

@@ -18,6 +18,7 @@ export const workloadNames = [
   'set',
   'bank',
   'list',
+  'order',
   'session',
   'transfer',
   'lock',
@@ -27,8 +28,15 @@ export const workloadNames = [
 ] as const;
 export type WorkloadName = (typeof workloadNames)[number];
 
+/** `callNumber` counts from 1 in the order of the calls, where that order is checked. */
 export type Call =
-  | { readonly op: 'get'; readonly level: Consistency; readonly available?: true; readonly maxStalenessMs?: number }
+  | {
+      readonly op: 'get';
+      readonly level: Consistency;
+      readonly available?: true;
+      readonly maxStalenessMs?: number;
+      readonly callNumber?: number;
+    }
   | {
       readonly op: 'put';
       readonly value: string;
@@ -40,7 +48,7 @@ export type Call =
     }
   | { readonly op: 'delete' }
   | { readonly op: 'incr'; readonly by: number; readonly requestId?: string }
-  | { readonly op: 'append'; readonly value: string; readonly requestId?: string };
+  | { readonly op: 'append'; readonly value: string; readonly requestId?: string; readonly callNumber?: number };
 
 /**
  * A watcher's event, recorded like a call that lasts from the request to the arrival. `begin` starts a watch of these
@@ -115,6 +123,8 @@ export type Operation = {
   readonly startMs: number;
   readonly endMs: number;
   readonly outcome: Outcome;
+  /** The client has an application's login, and so uses the NATS API. */
+  readonly usesApi?: true;
 };
 
 /** An operation of the `lock` workload. The key is the lock's name. */

@@ -26,6 +26,8 @@ export type ChaosFlags = {
   readonly probeRate: number;
   /** Locks and watches use buckets with a TTL, history and a quota. */
   readonly hasBucketLimits: boolean;
+  /** The cluster has TLS and logins, and the workloads use that of an application. */
+  readonly isSecured: boolean;
   readonly speed: SpeedMode;
   /** If undefined, a temporary directory is used, and kept only if the run fails. */
   readonly directory: string | undefined;
@@ -49,6 +51,7 @@ export const chaosUsage = `npm run chaos -- [options]: injects faults into a rea
   --backend B       proxy, or netns (root)                       [default: proxy]
   --probe-rate N    probe writes per second, client and shard    [default: 3]
   --bucket-limits   locks and watches use buckets with a TTL, history and a quota
+  --secure          a cluster with TLS and logins; the workloads use an application's login
   --speed MODE      enforce: a missed speed target fails the run [default: enforce]
                     report: it is only printed; the run waits up to 5 minutes for each condition, and continues
                     until every kind of fault has been injected. For CI and busy machines
@@ -83,6 +86,8 @@ export function parseChaosFlags(args: readonly string[], randomSeed: () => numbe
     throw wrong(`-o is json or table, not ${output}`);
   const backend = values.backend ?? 'proxy';
   if (!isOneOf(backends, backend)) throw wrong(`--backend is ${backends.join(' or ')}, not ${backend}`);
+  // The server's certificate names only the loopback address.
+  if (values.secure && backend !== 'proxy') throw wrong('--secure requires --backend proxy');
   const speed = values.speed ?? 'enforce';
   if (!isOneOf(speedModes, speed)) throw wrong(`--speed is ${speedModes.join(' or ')}, not ${speed}`);
   const leaders = values.leaders ?? 'auto';
@@ -108,6 +113,7 @@ export function parseChaosFlags(args: readonly string[], randomSeed: () => numbe
     backend,
     probeRate: parseCount(values['probe-rate'] ?? '3', '--probe-rate', 1),
     hasBucketLimits: values['bucket-limits'] === true,
+    isSecured: values.secure === true,
     speed,
     directory: values.directory,
     keep: values.keep === true,
@@ -146,6 +152,7 @@ function parse(args: readonly string[]) {
         backend: { type: 'string' },
         'probe-rate': { type: 'string' },
         'bucket-limits': { type: 'boolean' },
+        secure: { type: 'boolean' },
         speed: { type: 'string' },
         directory: { type: 'string' },
         keep: { type: 'boolean' },

@@ -51,7 +51,7 @@ export type Worker = {
   readonly random: Random;
   readonly client: string;
   /** Makes one call through the worker's own client. */
-  call(key: string, call: Call): Promise<Operation>;
+  call(key: string, call: Call, timeoutMs?: number): Promise<Operation>;
   /** Makes one call through a client on another host. */
   callElsewhere(key: string, call: Call): Promise<Operation>;
   /** Retries the call, which must have a request id, through all clients in turn until it gets a definite response. */
@@ -130,8 +130,13 @@ export class RotatingWorkload implements Workload {
   }
 
   private workerOf(caller: Caller, number: number, random: Random, generation: Generation): Worker {
-    const { callers, clock, timeoutMs } = this.ground;
-    const through = async (by: Caller, key: string, call: Call): Promise<Operation> => {
+    const { callers, clock } = this.ground;
+    const through = async (
+      by: Caller,
+      key: string,
+      call: Call,
+      timeoutMs = this.ground.timeoutMs,
+    ): Promise<Operation> => {
       const operation = await by.call(this.name, key, call, timeoutMs);
       this.count(operation);
       generation.operations.push(operation);
@@ -143,7 +148,7 @@ export class RotatingWorkload implements Workload {
       number,
       random,
       client: caller.name,
-      call: (key, call) => through(caller, key, call),
+      call: (key, call, timeoutMs) => through(caller, key, call, timeoutMs),
       callElsewhere: (key, call) => through(elsewhere[random.nextU32() % elsewhere.length] as Caller, key, call),
       insist: async (key, call) => {
         const start = callers.indexOf(caller);

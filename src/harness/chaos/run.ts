@@ -8,7 +8,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { assert, type Clock, pause, type Random, seededRandom } from '../../base/index.js';
 import type { ChangesConnection } from '../../client/connection/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { KeyClient, RingraftClient } from '../../client/core/index.js';
 import { initHash } from '../../protocol/ring/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { Availability, type FaultFacts } from './availability.js';
@@ -28,6 +28,7 @@ import { type WatchedBucket, Watches } from './watching/index.js';
 import type { Workload, WorkloadContext } from './workload.js';
 import {
   Banks,
+  CallOrder,
   type Contend,
   Counters,
   Lists,
@@ -42,8 +43,8 @@ import {
 } from './workloads/index.js';
 
 /**
- * Rounds per second, per worker (one worker per client). A `bank` round has two operations, and a `retry` round three
- * to six.
+ * Rounds per second, per worker (one worker per client). A `bank` round has two operations, a `retry` round three to
+ * six, and an `order` round two to eight.
  */
 export type Rates = Readonly<Record<Exclude<WorkloadName, 'probe'>, number>> & { readonly probe: ProbeRates };
 
@@ -54,6 +55,7 @@ export const defaultRates: Rates = {
   set: 8,
   bank: 6,
   list: 8,
+  order: 3,
   session: 15,
   transfer: 4,
   lock: 1,
@@ -74,6 +76,8 @@ export type ChaosOptions = {
   readonly hosts: readonly string[];
   /** Connects a client to that host's broker only. The run closes it. */
   readonly connect: (host: string) => Promise<RingraftClient>;
+  /** If set, the workloads use these clients of the NATS API, and `connect` serves only to read the map. */
+  readonly connectApplication?: ((host: string) => Promise<KeyClient>) | undefined;
   readonly clientsPerHost?: number;
   readonly bucket?: string;
   /** Required only by the `watch` workload. */
@@ -122,6 +126,7 @@ const defaults = { bucket: 'default', clientsPerHost: 1, timeoutMs: 1000, probeT
 /** The state that `start` creates. */
 type Running = {
   readonly startedMs: number;
+  readonly admin: RingraftClient;
   readonly callers: readonly Caller[];
   readonly workloads: readonly Workload[];
   readonly watches: Watches | undefined;
@@ -159,11 +164,12 @@ export class ChaosRun {
   async start(): Promise<void> {
     assert(this.running === undefined, 'a run starts once');
     await initHash();
-    const { clock, hosts, connect, clientsPerHost, bucket, seed } = this.options;
+    const { clock, hosts, connect, connectApplication, clientsPerHost, bucket, seed } = this.options;
     const places = hosts.flatMap((host) => Array.from({ length: clientsPerHost }, (_, at) => ({ host, at })));
-    const clients = await Promise.all(places.map(({ host }) => connect(host)));
+    const clients = await Promise.all(places.map(({ host }) => (connectApplication ?? connect)(host)));
+    const admin = await connect(hosts[0] as string);
     const runName = `${clock.wallMs().toString(36)}${(seed >>> 0).toString(36)}`;
-    const { map } = await (clients[0] as RingraftClient).map();
+    const { map } = await admin.map();
     const shards = new Shards(map, runName);
     const startedMs = clock.nowMs();
     const availability = new Availability(shards.ids, hosts);
@@ -173,7 +179,8 @@ export class ChaosRun {
       if (isAnswered(operation)) this.answers.set(operation.workload, this.answersOf(operation.workload) + 1);
     };
     const report = (violation: Violation): void => this.violations.add(violation);
-    const parts = { clock, bucket, startedMs, shardOf: (key: string) => shards.of(key), record, report };
+    const usesApi = connectApplication !== undefined;
+    const parts = { clock, bucket, usesApi, startedMs, shardOf: (key: string) => shards.of(key), record, report };
     const callers = clients.map((client, at) => {
       const place = places[at] as (typeof places)[number];
       const name = clientsPerHost === 1 ? place.host : `${place.host}-${String.fromCharCode(97 + place.at)}`;
@@ -184,7 +191,7 @@ export class ChaosRun {
     const locks = this.locksOn(ground, startedMs, record);
     const jetStream = await this.jetStreamOn(ground, map, startedMs, record);
     const workloads = this.workloadsOn(ground, { watches, locks, jetStream });
-    this.running = { startedMs, callers, workloads, watches, locks, jetStream, availability, shards };
+    this.running = { startedMs, admin, callers, workloads, watches, locks, jetStream, availability, shards };
     this.recorder.line({ run: runName, seed, hosts, wallMs: clock.wallMs(), shards: shards.ids });
     for (const workload of workloads) workload.start();
   }
@@ -273,6 +280,7 @@ export class ChaosRun {
       set: () => new RotatingWorkload(new Sets(shards, rates.set), ground),
       bank: () => new RotatingWorkload(new Banks(shards, rates.bank), ground),
       list: () => new RotatingWorkload(new Lists(shards, runName, rates.list), ground),
+      order: () => new RotatingWorkload(new CallOrder(ground.clock, shards, rates.order), ground),
       session: () => new RotatingWorkload(new Sessions(shards, callers.length, rates.session), ground),
       transfer: () => new Transfers(ground, this.options.bucket, rates.transfer),
       lock: () => locks as Locks,
@@ -327,8 +335,8 @@ export class ChaosRun {
    * For a node that leads all its shards, it returns their keys: the fault will make it a follower.
    */
   async keysFollowedBy(node: string): Promise<readonly string[]> {
-    const { callers, shards } = this.started();
-    const { map, leaders } = await (callers[0] as Caller).client.map();
+    const { admin, shards } = this.started();
+    const { map, leaders } = await admin.map();
     const held = map.shards.flatMap(({ replicas }, at) => (replicas.some(({ nodeId }) => nodeId === node) ? [at] : []));
     const followed = held.filter((at) => leaders[at] !== node);
     return (followed.length > 0 ? followed : held).map((at) => shards.key('ballast/', at));
@@ -372,7 +380,7 @@ export class ChaosRun {
    * the leaderless buckets.
    */
   async finish(leaderless?: MergingResult): Promise<ChaosResult> {
-    const { callers, workloads, watches, locks, jetStream, availability } = this.started();
+    const { admin, callers, workloads, watches, locks, jetStream, availability } = this.started();
     assert(this.stoppedMs !== undefined, 'a run is stopped before it is finished');
     const reports = [];
     // Workloads finish one at a time, so that each read-back is the only load.
@@ -382,7 +390,7 @@ export class ChaosRun {
     if (jetStream !== undefined) this.waited('jetStreamMs', jetStream.caughtUpMs);
     if (locks !== undefined) this.waited('locksMs', locks.lastWaitMs);
     if (leaderless !== undefined) this.waited('copiesMs', leaderless.equalAfterMs);
-    await Promise.all(callers.map(({ client }) => client.close().catch(() => {})));
+    await Promise.all([admin, ...callers.map(({ client }) => client)].map((client) => client.close().catch(() => {})));
     const { directory, seed, minOk = () => 1 } = this.options;
     const pages = this.violations.write(directory, availability.faults);
     const result = resultOf({

@@ -24,15 +24,16 @@ function openBackEnd(config: FaultServerConfig): Promise<LinkBackEnd> {
   return openProxyBackEnd([...config.pairs, ...nodes], systemClock, systemRandom);
 }
 
-function buildProber({ hosts }: FaultServerConfig): ReachProber {
+function buildProber({ hosts, login }: FaultServerConfig): ReachProber {
   const serverOf = new Map(
     hosts.map(({ node, address, clientPort }) => [brokerOf(node), `nats://${address}:${clientPort}`]),
   );
   const connect = (endpoint: string) =>
-    connectNats({ servers: [serverOf.get(endpoint) as string], name: `reach of ${endpoint}`, connectTimeoutMs }, [
-      'client',
-    ]);
-  return new ReachProber([...serverOf.keys()], connect, systemClock, systemRandom);
+    connectNats(
+      { ...login, servers: [serverOf.get(endpoint) as string], name: `reach of ${endpoint}`, connectTimeoutMs },
+      ['client'],
+    );
+  return new ReachProber([...serverOf.keys()], connect, systemClock, systemRandom, login?.inboxPrefix);
 }
 
 const say = (text: string): void => {

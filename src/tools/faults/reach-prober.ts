@@ -36,9 +36,10 @@ export class ReachProber {
     private readonly connect: (endpoint: Endpoint) => Promise<Bus>,
     private readonly clock: Clock,
     private readonly random: Random,
+    subjectRoot = '_probe',
   ) {
     this.brokers = endpoints.map((endpoint) => ({ endpoint, bus: undefined }));
-    this.subjectPrefix = `_probe.${this.newToken()}`;
+    this.subjectPrefix = `${subjectRoot}.${this.newToken()}`;
   }
 
   /** Connects in the background, because the brokers may start later. */

@@ -12,7 +12,15 @@ export type FaultHost = {
   readonly leafPort?: number;
 };
 
+type ProberLogin = {
+  readonly tls: { readonly caFile: string };
+  readonly nkeySeedFile: string;
+  readonly inboxPrefix: string;
+};
+
 type CommonConfig = {
+  /** Set if the brokers are secured. */
+  readonly login?: ProberLogin;
   readonly controlSocket: string;
   /** The hosts in cluster order: each broker dials the later ones. */
   readonly hosts: readonly FaultHost[];
@@ -36,6 +44,12 @@ const readHost = (reader: JsonReader): FaultHost => ({
   address: reader.field('address').text(),
   clientPort: reader.field('clientPort').port(),
   ...reader.field('leafPort').optional((port) => ({ leafPort: port.port() })),
+});
+
+const readLogin = (reader: JsonReader): ProberLogin => ({
+  tls: { caFile: reader.field('tls').field('caFile').text() },
+  nkeySeedFile: reader.field('nkeySeedFile').text(),
+  inboxPrefix: reader.field('inboxPrefix').text(),
 });
 
 const readPorts = (reader: JsonReader): { readonly listenPort: number; readonly targetPort: number } => ({
@@ -73,6 +87,7 @@ export function parseFaultServerConfig(value: unknown): FaultServerConfig {
   const common: CommonConfig = {
     controlSocket: reader.field('controlSocket').text(),
     hosts: reader.field('hosts').items(readHost),
+    ...reader.field('login').optional((login) => ({ login: readLogin(login) })),
   };
   const backEnd = reader.field('backEnd').oneOf(['proxy', 'netns']);
   if (backEnd === 'netns') return { ...common, backEnd, netns: readNetns(reader.field('netns')) };

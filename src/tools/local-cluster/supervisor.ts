@@ -137,7 +137,7 @@ export async function startLocalCluster(
   const plan =
     options.backend === undefined
       ? { brokers: await sharedBrokers(options, natsServer, given), topology: undefined }
-      : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend);
+      : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend, secureDirectory);
   const { path, config } = writeEffectiveConfig(options, plan.brokers);
   const { source = options.configPath } = options;
   if (options.isFounded !== true) recordOrigin(stateDirectory, source, loadConfig(options.configPath));

@@ -4,15 +4,17 @@
  * through network namespaces that it controls.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import {
   isRingraftError,
   packageRoot,
   pause,
   postponesRoutePings,
   RingraftError,
+  readTextFile,
   systemRandom,
 } from '../../base/index.js';
+import { loadConfig } from '../../protocol/config/index.js';
 import { largePayloadBytes } from '../../protocol/wire/index.js';
 import {
   addressOf,
@@ -26,6 +28,7 @@ import {
   setUpNetns,
   tearDownNetns,
 } from '../faults/index.js';
+import { fileNames, leafBlockAt } from '../security/index.js';
 import { type BrokerPlan, leafPortAt } from './broker-cluster.js';
 import { natsServerVersion } from './nats-server.js';
 import { logPathOf, logTail } from './paths.js';
@@ -77,6 +80,7 @@ export async function planTopology(
   nodes: readonly string[],
   natsServer: string,
   backend: Backend,
+  secureDirectory?: string,
 ): Promise<TopologyPlan> {
   const directory = join(stateDirectory, 'brokers');
   mkdirSync(directory, { recursive: true });
@@ -85,7 +89,8 @@ export async function planTopology(
   const { hosts, config } =
     backend === 'proxy' ? await proxyGround(nodes, controlSocket) : await netnsGround(nodes, controlSocket);
   const configPath = join(directory, 'faults.json');
-  writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
+  const login = secureDirectory && nodeLoginIn(secureDirectory);
+  writeFileSync(configPath, `${JSON.stringify({ ...config, login }, null, 2)}\n`);
   const pings = postponesRoutePings(natsServerVersion(natsServer)) ? densePings : {};
   const brokers = hosts.map((host) => {
     const name = brokerOf(host.node);
@@ -103,7 +108,10 @@ export async function planTopology(
       ...pings,
     });
     const leaf = leafPortAt(host.leafPort, address);
-    writeFileSync(path, text + leaf.text);
+    writeFileSync(
+      path,
+      secureDirectory === undefined ? text + leaf.text : secured(text, host, directory, secureDirectory),
+    );
     const command = [...host.prefix, natsServer, '-c', path];
     return { name, url: `nats://${address}:${clientPort}`, command, leafUrl: leaf.url };
   });
@@ -118,6 +126,19 @@ export async function planTopology(
     netns: config.backEnd === 'netns' ? config.netns : undefined,
   };
   return { brokers, topology };
+}
+
+/** The fault server probes the links with the nodes' login. */
+function nodeLoginIn(secureDirectory: string): object {
+  const { tls, nkeySeedFile, inboxPrefix } = loadConfig(join(secureDirectory, fileNames.nodes)).nats;
+  return { tls, nkeySeedFile, inboxPrefix };
+}
+
+/** Adds TLS and the users to the configuration of a broker in `directory`. The routes between brokers stay open. */
+function secured(text: string, { address, leafPort }: Host, directory: string, secureDirectory: string): string {
+  const path = join(secureDirectory, fileNames.server);
+  const leafBlock = leafBlockAt(readTextFile(path), `${address}:${leafPort}`) ?? '';
+  return `include "${relative(directory, path)}"\n${text}${leafBlock}`;
 }
 
 /** Plans a proxy for every pair of brokers, and between every node and each port of its broker. */

@@ -1,13 +1,28 @@
 /** The key-value client of the package `nats`, unchanged and without a domain, as a program for JetStream uses it. */
-import { connect, Empty, headers, type JetStreamClient, type KV, type KvEntry, NatsError } from 'nats';
+import {
+  connect,
+  Empty,
+  headers,
+  type JetStreamClient,
+  type KV,
+  type KvEntry,
+  NatsError,
+  nkeyAuthenticator,
+} from 'nats';
+import { readTextFile } from '../../../base/index.js';
+import type { ConnectRequest } from '../../../client/connection/index.js';
 import type { Outcome } from '../operation.js';
 import type { JetStreamConnection, KvBucket, KvEvent, KvWatch } from './ports.js';
 
 const noResponders = '503';
 const reconnectWaitMs = 250;
 
-export async function connectJetStream(servers: readonly string[], timeoutMs: number): Promise<JetStreamConnection> {
+export async function connectJetStream({ servers, config, timeoutMs }: ConnectRequest): Promise<JetStreamConnection> {
+  const { tls, nkeySeedFile, inboxPrefix } = config?.nats ?? {};
   const nats = await connect({
+    ...(tls?.caFile && { tls: { caFile: tls.caFile } }),
+    ...(nkeySeedFile && { authenticator: nkeyAuthenticator(Buffer.from(readTextFile(nkeySeedFile).trim())) }),
+    ...(inboxPrefix && { inboxPrefix }),
     servers: [...servers],
     timeout: timeoutMs,
     // Otherwise the package asks DNS itself, and ignores /etc/hosts.

@@ -3,7 +3,7 @@
  * 1. A linearizable read, and likewise a write, reflects everything that was acknowledged or returned by a linearizable
  *    read before it began.
  * 2. A client's reads at `one` never return anything older than that client has read or written (monotonic reads,
- *    read-your-writes).
+ *    read-your-writes). The NATS API does not promise this across nodes.
  * 3. A read that reports a staleness bound reflects everything that was acknowledged at least that long before it
  *    began.
  * 4. A value that is read comes from a write that was called earlier and did not definitely fail. Each revision has one
@@ -32,7 +32,7 @@ export function judgeFreshness(operations: readonly Operation[]): Violation[] {
   const reads = operations.filter(({ call, outcome }) => call.op === 'get' && outcome.kind === 'ok');
   return [
     ...staleReads(reads, acknowledged),
-    ...sessionsBack([...reads, ...acknowledged]),
+    ...sessionsBack([...reads, ...acknowledged].filter(({ usesApi }) => !usesApi)),
     ...olderThanTold(reads, acknowledged),
     ...unwritten(reads, writes),
   ];

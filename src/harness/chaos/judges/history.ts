@@ -12,6 +12,7 @@ import {
 } from '../operation.js';
 import { judgeAnswer } from './answers.js';
 import { judgeBank } from './bank.js';
+import { judgeCallOrder } from './call-order.js';
 import { judgeCounter } from './counter.js';
 import { judgeFreshness } from './freshness.js';
 import { judgeList } from './list.js';
@@ -34,6 +35,7 @@ const judges: Readonly<
   set: judgeSet,
   bank: judgeBank,
   list: judgeList,
+  order: judgeCallOrder,
   session: judgeFreshness,
   // Transfers are checked by their final state (`ledger.ts`).
   transfer: () => [],

@@ -1,5 +1,6 @@
 export * from './answers.js';
 export * from './bank.js';
+export * from './call-order.js';
 export * from './counter.js';
 export * from './freshness.js';
 export * from './history.js';

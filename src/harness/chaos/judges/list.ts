@@ -22,7 +22,7 @@ const terminator = ',';
 /** The token for a name, with its terminator. */
 export const tokenOf = (name: string): string => `${name}${terminator}`;
 
-const tokensOf = (value: string): string[] => value.split(terminator).slice(0, -1).map(tokenOf);
+export const tokensOf = (value: string): string[] => value.split(terminator).slice(0, -1).map(tokenOf);
 
 /** The token without its terminating comma. */
 const nameOf = (token: string): string => short(token.replace(/,$/, ''));

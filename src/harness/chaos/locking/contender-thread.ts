@@ -9,7 +9,7 @@ import { Contender } from './contender.js';
 import type { FromThread, ThreadData, ToThread } from './thread.js';
 import type { UseAnswer } from './work.js';
 
-const { servers, cluster, bucket: bucketName, timeoutMs, originNs, ...work } = workerData as ThreadData;
+const { servers, config, cluster, bucket: bucketName, timeoutMs, originNs, ...work } = workerData as ThreadData;
 const port = parentPort as NonNullable<typeof parentPort>;
 const say = (message: FromThread): void => port.postMessage(message);
 
@@ -17,7 +17,7 @@ const waiting = new Map<number, (answer: UseAnswer) => void>();
 let lastUse = 0;
 const sleeping = new Int32Array(new SharedArrayBuffer(4));
 
-const store = await connect({ servers, cluster, timeout: timeoutMs });
+const store = await connect({ servers, config, cluster, timeout: timeoutMs });
 const bucket = store.bucket(bucketName);
 const contender = new Contender({
   ...work,

@@ -8,6 +8,8 @@ import type { ContenderPorts, ContenderWork, Contending, LockEvent, Use, UseAnsw
 /** The cluster and bucket that the contender connects to. */
 export type ContenderAddress = {
   readonly servers: readonly string[];
+  /** The file with the login, if the cluster is secured. */
+  readonly config: string | undefined;
   readonly cluster: string;
   readonly bucket: string;
   readonly timeoutMs: number;

@@ -3,7 +3,7 @@
  * a key's final value. Each value is written by one call only, so a value identifies its write.
  */
 import { type Random, randomBetween } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { KeyClient } from '../../../client/core/index.js';
 import type { MergeKind } from '../../../protocol/wire/index.js';
 import {
   boundsOfCount,
@@ -54,7 +54,7 @@ export type Action = {
   /** Undefined for a read. */
   readonly effect: Effect | undefined;
   /** Rejects with the client's error. */
-  run(client: RingraftClient, bucket: string, key: string, timeoutMs: number): Promise<Observation>;
+  run(client: KeyClient, bucket: string, key: string, timeoutMs: number): Promise<Observation>;
 };
 
 /** The apparent clock skew that is tolerated between processes on one machine. */
@@ -64,7 +64,7 @@ const none: readonly string[] = [];
 
 /** Reads a key from one node if `isOfOne` is set, and otherwise with the bucket's read quorum. */
 export async function look(
-  client: RingraftClient,
+  client: KeyClient,
   bucket: MergingName,
   key: string,
   timeoutMs: number,

@@ -6,7 +6,7 @@
  * Call order: `start`, faults, heal, `stop`, `finish`.
  */
 import { type Clock, isRingraftError, messageOf, pause, type Random, RingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import type { KeyClient, RingraftClient } from '../../../client/core/index.js';
 import type { Limits } from '../limits.js';
 import { beat } from '../open-loop.js';
 import type { Shards } from '../shards.js';
@@ -38,6 +38,8 @@ export type MergingParts = {
    * closes the client.
    */
   readonly connect: (host: string, node?: string) => Promise<RingraftClient>;
+  /** If set, the workloads use these clients, and `connect` serves only to compare the replicas. */
+  readonly connectApplication?: ((host: string) => Promise<KeyClient>) | undefined;
   /** Appends a line to the run's history. */
   readonly record: (line: object) => void;
   readonly onViolation: (workload: MergingName, what: string) => void;
@@ -112,7 +114,7 @@ const attemptPauseMs = 100;
 const soonestRepeatMs = 40;
 
 export class MergingRun {
-  private readonly clients = new Map<string, RingraftClient>();
+  private readonly clients = new Map<string, KeyClient>();
   private readonly keys: Key[] = [];
   private readonly current = new Map<MergingName, { readonly generation: number; readonly keys: readonly Key[] }>();
   private readonly counts: ReadonlyMap<MergingName, Counts>;
@@ -130,8 +132,8 @@ export class MergingRun {
   }
 
   async start(): Promise<void> {
-    const { clock, hosts, names, connect, newRandom, perSecond } = this.parts;
-    for (const host of hosts) this.clients.set(host, await connect(host));
+    const { clock, hosts, names, connect, connectApplication, newRandom, perSecond } = this.parts;
+    for (const host of hosts) this.clients.set(host, await (connectApplication ?? connect)(host));
     // Warms up, because a node that has just started is slow on its first requests.
     for (const name of names) {
       const unserved = await this.untilServed(undefined, [name]);
@@ -258,7 +260,7 @@ export class MergingRun {
   private async outcomeOf(act: Action, host: string, key: Key): Promise<Outcome> {
     const { bucket, name } = key;
     try {
-      const sight = await act.run(this.clients.get(host) as RingraftClient, bucket, name, inTimeMs);
+      const sight = await act.run(this.clients.get(host) as KeyClient, bucket, name, inTimeMs);
       if (act.effect === undefined && bucket !== 'likes') this.checkRead(key, host, sight);
       key.sight = sight;
       return { kind: 'ok', sight };

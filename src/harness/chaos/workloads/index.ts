@@ -1,4 +1,5 @@
 export * from './banks.js';
+export * from './call-order.js';
 export * from './counters.js';
 export * from './lists.js';
 export * from './locks.js';

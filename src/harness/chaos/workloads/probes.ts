@@ -1,13 +1,16 @@
 /**
  * Availability probes: small writes, and reads at every level, from every host to every shard, at a fixed rate and with
  * a short timeout. Probes do not wait for each other, so an unavailable shard does not hide the others.
+ *
+ * A client's calls on one key would wait for each other. So each host writes keys of its own, and takes a further key while
+ * one has a call in flight. It reads the keys of all hosts.
  */
 import type { Random } from '../../../base/index.js';
 import type { Caller } from '../caller.js';
 import { judgeFreshness } from '../judges/index.js';
 import { beat } from '../open-loop.js';
 import { byKey, type Call, type Operation } from '../operation.js';
-import type { Workload, WorkloadContext, WorkloadReport } from '../workload.js';
+import { pick, type Workload, type WorkloadContext, type WorkloadReport } from '../workload.js';
 
 export type ProbeRates = {
   /** The rate at which each host writes to each shard. */
@@ -26,6 +29,8 @@ export class Probes implements Workload {
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
   private readonly judged = { keys: 0, operations: 0 };
   private readonly inFlight = new Set<Promise<void>>();
+  /** The keys on which the host that writes them has a call in flight. */
+  private readonly busyKeys = new Set<string>();
   private generations: Generation[] = [];
   private readonly startedMs: number;
   private running = true;
@@ -46,12 +51,14 @@ export class Probes implements Workload {
     for (const caller of hosts.values()) {
       for (const at of shards.ids.keys()) {
         this.beat(this.rates.writesPerSecond, random, () =>
-          this.probe(caller, at, { op: 'put', value: String(++this.numbers) }),
+          this.probe(caller, caller.host, at, { op: 'put', value: String(++this.numbers) }),
         );
       }
       for (const level of probeLevels) {
         let at = shards.any(random);
-        this.beat(this.rates.readsPerSecond, random, () => this.probe(caller, at++, { op: 'get', level }));
+        this.beat(this.rates.readsPerSecond, random, () =>
+          this.probe(caller, pick(random, [...hosts.keys()]), at++, { op: 'get', level }),
+        );
       }
     }
   }
@@ -60,9 +67,14 @@ export class Probes implements Workload {
     beat(this.ground.clock, random, perSecond, () => this.running, action);
   }
 
-  private probe(caller: Caller, at: number, call: Call): void {
+  /** `owner` is the host that writes the key. */
+  private probe(caller: Caller, owner: string, at: number, call: Call): void {
     const generation = this.current();
-    const key = this.ground.shards.key(`probe/${generation.number}`, at);
+    const keyIn = (slot: number): string => this.ground.shards.key(`probe/${generation.number}/${owner}/${slot}`, at);
+    const isOwn = owner === caller.host;
+    let key = keyIn(0);
+    for (let slot = 1; isOwn && this.busyKeys.has(key); slot++) key = keyIn(slot);
+    if (isOwn) this.busyKeys.add(key);
     generation.underWay++;
     const probe = caller
       .call(this.name, key, call, this.timeoutMs)
@@ -70,6 +82,7 @@ export class Probes implements Workload {
         this.counts[operation.outcome.kind === 'refused' ? 'ok' : operation.outcome.kind]++;
         generation.operations.push(operation);
         generation.underWay--;
+        if (isOwn) this.busyKeys.delete(key);
       })
       .finally(() => this.inFlight.delete(probe));
     this.inFlight.add(probe);

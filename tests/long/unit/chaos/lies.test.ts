@@ -57,6 +57,7 @@ const finders: Readonly<Record<Lie, readonly WorkloadName[]>> = {
   sessionBack: ['session', 'probe'],
   blindSwap: ['register', 'retry'],
   reordered: ['list'],
+  overtaking: ['order'],
   leakingBank: ['bank'],
   forgottenKey: ['set'],
   halfTransaction: ['transfer'],

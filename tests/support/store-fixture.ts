@@ -59,6 +59,7 @@ export type CommandSpec = {
   readonly revision?: number;
   /** Name of a lease, and the revision of its grant. */
   readonly lease?: readonly [name: string, revision: number];
+  readonly order?: Pick<Command, 'callSequence' | 'writer' | 'predecessor'>;
 };
 
 const kindOf = ({ kind, drop, value }: CommandSpec): CommandKind => {
@@ -87,6 +88,7 @@ export function command(spec: CommandSpec): Command {
     maxOldValueBytes: spec.maxOldValueBytes ?? 0,
     maxVersions: spec.maxVersions ?? 0,
     versionsTtlMs: spec.versionsTtlMs ?? 0,
+    ...spec.order,
     ...(spec.lease && { lease: encodeLease({ name: Buffer.from(spec.lease[0]), revision: spec.lease[1] }) }),
   };
 }

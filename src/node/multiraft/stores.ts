@@ -17,6 +17,8 @@ export function storeCounters({
     removalsDropped: store.removals.droppedRecords,
     expiryHintsPruned: store.hints.prunedHints,
     entriesAppliedAlone: store.oldValues.counters.entriesAppliedAlone,
+    keyFences: store.calls.keyFences,
+    keyFencesEvicted: store.calls.counters.keyFencesEvicted,
     valueFileBytes: valueFiles?.bytes ?? 0,
     valueFileLiveBytes: valueFiles?.liveBytes ?? 0,
     valueFileWrittenBytes: valueFiles?.writtenBytes ?? 0,

@@ -83,6 +83,7 @@ const amounts: ReadonlySet<string> = new Set([
   'apiQueuedBytes',
   'apiScansWaiting',
   'cachedBytes',
+  'keyFences',
   'catchUpLogBytes',
   'catchUps',
   'clockErrorMs',

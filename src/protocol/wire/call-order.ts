@@ -3,11 +3,11 @@ import { OperationKind } from './operations.js';
 
 /** Result codes that only operations with a `callSequence` get. They never reach an application. */
 export const OrderRefusal = {
-  /** The predecessor was not decided in the same log entry. Nothing was done or recorded: send the operation again. */
+  /** The predecessor was not decided, or the log entry is full. Nothing was done or recorded: send it again. */
   OutOfOrder: 102,
   /** The writer has fenced this call. Nothing was recorded, and no copy of it takes effect from now on. */
   Fenced: 103,
-  /** A logged read found more than its session may keep. Read the key alone, and then send the rest of the batch. */
+  /** The shard cannot remember what a logged read finds. Read the key alone, and then send the rest of the batch. */
   ReadTooLarge: 104,
 } as const;
 

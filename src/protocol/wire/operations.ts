@@ -135,7 +135,7 @@ export type Command = {
   /** The index in `CommandBatch.sessions` plus one; 0: no session. */
   session: number;
   sequence: number;
-  /** The maximum size that the value may grow to; 0 if the command cannot grow it. */
+  /** The maximum size that the value may grow to; 0 if the command cannot grow it. For a `Get`, the most it returns. */
   maxValueBytes: number;
   /**
    * If not 0, the outcome includes the replaced or removed value, and the command does nothing if that value is longer
@@ -215,7 +215,7 @@ export type Operation = {
   callSequence?: number;
   /** The id of the client that made the call, below 2^48. Absent or 0: `writerOfClient` of the batch's `clientId`. */
   writer?: number;
-  /** The `callSequence` of the operation before this one in its key's batch. Absent or 0: it is the first. */
+  /** The `callSequence` of the operation directly before this one in its key's batch. Absent or 0: it is the first. */
   predecessor?: number;
 };
 

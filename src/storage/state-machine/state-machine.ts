@@ -35,6 +35,7 @@ import { VersionReader } from './ordered/version-reader.js';
 import { isUnreadable, readAllSoundly } from './records/isolated-reads.js';
 import { type Arc, dataRange, SystemKind, systemKey } from './records/keys.js';
 import { bytesOfRange } from './records/ranges.js';
+import { CallRecords } from './sessions/call-records.js';
 import { defaultSessionLimits } from './sessions/sessions.js';
 import { DamagedShards } from './shards/damaged-shards.js';
 import { HeldBuckets } from './shards/held-buckets.js';
@@ -73,6 +74,7 @@ export class StateMachine {
   readonly reader: Reader;
   private readonly entries: EntryQueue;
   readonly oldValues: OldValues;
+  readonly calls: CallRecords;
   readonly splitter: Splitter;
   private entriesAndPages = 0;
   readonly demand = (): number => this.entriesAndPages + this.reader.statistics.hits + this.reader.statistics.misses;
@@ -149,6 +151,7 @@ export class StateMachine {
     const sync = (): Promise<void> => this.syncApplied();
     const open: SplitterParts['open'] = (id, leases) => this.openShard(id, leases).then(() => this.shard(id));
     this.splitter = new Splitter({ engine, clock, pipeline, applier, damage, removals, sync, open, onFailure });
+    this.calls = new CallRecords(engine, shards, applier.counters);
     this.oldValues = new OldValues(shards, reader, pipeline);
     this.entries = new EntryQueue(engine, reader, applier, damage, this.splitter, this.oldValues);
     const { knownIndexes: known } = this;

@@ -39,7 +39,7 @@ function keptTtlRestarts(): void {
   const { add } = CommandBuilder.prototype;
   CommandBuilder.prototype.add = function (pending, ...rest) {
     pending.operation.keepsTtl = false;
-    add.call(this, pending, ...rest);
+    return add.call(this, pending, ...rest);
   };
 }
 

@@ -5,6 +5,7 @@
  * 1. Commands keep their order of arrival.
  * 2. An entry exceeds `maxEntryBytes`, or `maxEntryOldBytes` of old values, only if a single command does.
  * 3. In a built entry, `commands[i]` comes from `operations[i]`.
+ * 4. A command that names a predecessor is directly behind it, in the same entry.
  */
 import { assert, mapKey, withItem } from '../../../base/index.js';
 import {
@@ -16,9 +17,12 @@ import {
   type SessionReference,
 } from '../../../protocol/wire/index.js';
 import { maxEntryOldBytes } from '../../../storage/state-machine/index.js';
-import type { PendingOperation } from './pending.js';
+import { type PendingOperation, writerOf } from './pending.js';
 
 const commandOverheadBytes = 48;
+const callOrderBytes = 16;
+/** The largest value of a logged read in a session. Sessions are in memory, whereas request ids are on disk. */
+export const maxSessionReadBytes = 4096;
 
 const commandKinds = {
   [OperationKind.Put]: CommandKind.Put,
@@ -36,9 +40,12 @@ const commandKinds = {
   [OperationKind.PutPage]: CommandKind.PutPage,
   [OperationKind.RestorePage]: CommandKind.RestorePage,
   [OperationKind.Fence]: CommandKind.Fence,
+  [OperationKind.FenceKey]: CommandKind.FenceKey,
+  [OperationKind.LoggedGet]: CommandKind.Get,
+  [OperationKind.LoggedExists]: CommandKind.Exists,
 } as const;
 
-/** The command kind for an operation. Undefined for reads and unknown operations. */
+/** The command kind for an operation. Undefined for one that does not go through the log. */
 export const commandKindOf = (kind: OperationKind): CommandKind | undefined =>
   commandKinds[kind as keyof typeof commandKinds];
 
@@ -51,6 +58,9 @@ const withoutVersions: ReadonlySet<OperationKind> = new Set([
   OperationKind.GrantLease,
   OperationKind.Restore,
   OperationKind.RestorePage,
+  OperationKind.FenceKey,
+  OperationKind.LoggedGet,
+  OperationKind.LoggedExists,
 ]);
 
 type Building = {
@@ -90,8 +100,22 @@ function sessionIn(building: Building, clientId: string, ackedBelow: number): nu
   return building.session;
 }
 
+function addCallOrder(command: Command, pending: PendingOperation, callSequence: number): void {
+  const { writer, predecessor, clientId, sequence } = pending.operation;
+  command.callSequence = callSequence;
+  // Only the session of the writer itself implies the writer.
+  if (writer || clientId.length > 0 || sequence === 0) command.writer = writerOf(pending);
+  if (predecessor) command.predecessor = predecessor;
+}
+
+/** Whether the command only changes the old value that its predecessor has left in memory, and returns no copy of it. */
+const reusesOldValue = ({ kind, maxOldValueBytes, bucketId, key }: Command, previous: Command): boolean =>
+  kind !== CommandKind.Get && maxOldValueBytes === 0 && bucketId === previous.bucketId && key.equals(previous.key);
+
 export class CommandBuilder {
   private building: Building[] = [];
+  /** The size of the key's batch at the end of the last entry. A command without a predecessor starts one. */
+  private readonly tail = { count: 0, bytes: 0, oldBytes: 0 };
   /** See `OldValues.bytesFor`. */
   oldBytesOf: ((command: Command) => number) | undefined;
 
@@ -109,7 +133,7 @@ export class CommandBuilder {
   /**
    * `nowMs` is the leader's wall clock, which all replicas use when they apply the command. `maxValueBytes` limits the
    * size of the resulting value, and `maxVersions` the number of versions kept. `fullBuckets` lists the buckets to
-   * which the command may add nothing.
+   * which the command may add nothing. Returns false, and adds nothing, if it cannot follow its predecessor.
    */
   add(
     pending: PendingOperation,
@@ -118,15 +142,15 @@ export class CommandBuilder {
     maxValueBytes: number,
     maxVersions = 0,
     fullBuckets?: Buffer,
-  ): void {
+  ): boolean {
     const { operation } = pending;
     const kind = commandKindOf(operation.kind);
     assert(kind !== undefined, 'only writes become commands');
     const isItsOwn = operation.clientId.length > 0;
     const clientId = isItsOwn ? mapKey(operation.clientId) : batch.clientId;
     const ackedBelow = isItsOwn ? 0 : batch.ackedBelow;
-    const { key, value, expectedValue, lease, stamp } = operation;
-    const optionalBytes = (lease?.length ?? 0) + (stamp?.length ?? 0);
+    const { key, value, expectedValue, lease, stamp, callSequence } = operation;
+    const optionalBytes = (lease?.length ?? 0) + (stamp?.length ?? 0) + (callSequence ? callOrderBytes : 0);
     const bytes = key.length + value.length + expectedValue.length + optionalBytes + commandOverheadBytes;
     const command: Command = {
       kind,
@@ -148,29 +172,63 @@ export class CommandBuilder {
     if (stamp !== undefined) command.stamp = stamp;
     if (operation.keepsTtl === true) command.keepsTtl = true;
     if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
-    const oldBytes = this.oldBytesOf?.(command) ?? 0;
-    let current = this.building[this.building.length - 1];
-    if (
-      current === undefined ||
-      current.bytes + bytes > this.maxEntryBytes ||
-      current.oldBytes + oldBytes > maxEntryOldBytes
-    ) {
-      current = {
-        batch: { timeStampMs: nowMs, featureLevel: 0, sessions: [], commands: [] },
-        session: 0,
-        sessions: undefined,
-        operations: [],
-        bytes: 0,
-        oldBytes: 0,
-      };
-      this.building = withItem(this.building, current);
-    }
+    if (kind === CommandKind.Get && !isItsOwn) command.maxValueBytes = maxSessionReadBytes;
+    if (callSequence) addCallOrder(command, pending, callSequence);
+    const current = this.reserve(command, bytes, nowMs);
+    if (current === undefined) return false;
     if (operation.sequence > 0) command.session = sessionIn(current, clientId, ackedBelow);
     if (operation.ttlMs > 0) command.expiresAtMs = current.batch.timeStampMs + operation.ttlMs;
     current.batch.commands = withItem(current.batch.commands, command);
     current.operations = withItem(current.operations, pending);
+    return true;
+  }
+
+  /** Finds the entry for a command, and counts the command's size there. */
+  private reserve(command: Command, bytes: number, nowMs: number): Building | undefined {
+    const { tail } = this;
+    let current = this.building[this.building.length - 1];
+    let isWeighed = false;
+    if (command.predecessor === undefined) {
+      tail.count = 0;
+      tail.bytes = 0;
+      tail.oldBytes = 0;
+    } else {
+      const previous = current?.batch.commands.at(-1);
+      if (previous?.callSequence !== command.predecessor) return undefined;
+      isWeighed = tail.oldBytes > 0 && reusesOldValue(command, previous);
+    }
+    const oldBytes = isWeighed ? 0 : (this.oldBytesOf?.(command) ?? 0);
+    if (tail.count > 0 && !this.fits(tail.bytes + bytes, tail.oldBytes + oldBytes)) return undefined;
+    if (current === undefined || !this.fits(current.bytes + bytes, current.oldBytes + oldBytes))
+      current = this.startEntry(current, nowMs);
     current.bytes += bytes;
     current.oldBytes += oldBytes;
+    tail.count++;
+    tail.bytes += bytes;
+    tail.oldBytes += oldBytes;
+    return current;
+  }
+
+  private fits(bytes: number, oldBytes: number): boolean {
+    return bytes <= this.maxEntryBytes && oldBytes <= maxEntryOldBytes;
+  }
+
+  /** Starts an entry, and moves the key's batch at the end of the full one into it. */
+  private startEntry(full: Building | undefined, nowMs: number): Building {
+    const { count, bytes, oldBytes } = this.tail;
+    const batch: CommandBatch = { timeStampMs: nowMs, featureLevel: 0, sessions: [], commands: [] };
+    const next: Building = { batch, session: 0, sessions: undefined, operations: [], bytes, oldBytes };
+    this.building = withItem(this.building, next);
+    if (full === undefined || count === 0) return next;
+    // The expiry times of the moved commands count from this timestamp.
+    batch.timeStampMs = full.batch.timeStampMs;
+    batch.commands = full.batch.commands.splice(-count);
+    next.operations = full.operations.splice(-count);
+    for (const command of batch.commands) {
+      const session = full.batch.sessions[command.session - 1];
+      if (session !== undefined) command.session = sessionIn(next, session.clientId, session.ackedBelow);
+    }
+    return next;
   }
 
   /**

@@ -4,11 +4,19 @@
  */
 import type { Moment } from '../../../base/index.js';
 import type { ReplyTo } from '../../../protocol/transport/index.js';
-import type { ConsistencyLevel, KeyName, Operation, SessionReference } from '../../../protocol/wire/index.js';
+import {
+  type ConsistencyLevel,
+  type KeyName,
+  type Operation,
+  type SessionReference,
+  writerOfClient,
+} from '../../../protocol/wire/index.js';
 
 export type PendingOperation = {
   readonly operation: Operation;
   readonly replyTo: ReplyTo;
+  /** The client id of the batch in which it arrived. */
+  readonly clientId?: string;
   /** When the request message arrived. */
   readonly takenAt: Moment;
   /**
@@ -19,6 +27,10 @@ export type PendingOperation = {
   /** When the transaction that had locked its key ended, if there was one. */
   freeAt?: Moment;
 };
+
+/** The client that made the call, which a node may have forwarded. */
+export const writerOf = ({ operation, clientId = '' }: PendingOperation): number =>
+  operation.writer || writerOfClient(clientId);
 
 /** When the writes of one entry reached each step. Undefined for a step not yet reached. */
 export type WriteSteps = {

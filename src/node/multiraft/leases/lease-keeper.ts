@@ -24,6 +24,7 @@ import {
   locksHeldWords,
   type Operation,
   OperationKind,
+  OrderRefusal,
   ownCommand,
 } from '../../../protocol/wire/index.js';
 import type { AppliedEntry, Lease, LeaseTable, StateMachine } from '../../../storage/state-machine/index.js';
@@ -31,12 +32,12 @@ import type { AppliedFollower, RoleFollower } from '../event-loop/subscribers.js
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
-import type { PendingOperation } from '../groups/pending.js';
+import { type PendingOperation, writerOf } from '../groups/pending.js';
 import { keptVersions } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Answers } from '../operations/answers.js';
 import { isSingleUse, lineOf } from '../operations/lock-keys.js';
-import { elsewhereResult, errorResult, okResult } from '../operations/results.js';
+import { elsewhereResult, errorResult, okResult, orderRefusalResult } from '../operations/results.js';
 import { leasePage } from './lease-list.js';
 import { migrationOf } from './lease-migration.js';
 import { LedLeases } from './led-leases.js';
@@ -54,7 +55,7 @@ const maxShownBytes = 64 * 1024;
 
 export type LeaseKeeperParts = {
   readonly clock: Clock;
-  readonly store: Pick<StateMachine, 'oldValues' | 'leasesOf' | 'places'>;
+  readonly store: Pick<StateMachine, 'oldValues' | 'leasesOf' | 'places' | 'calls'>;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   readonly answers: Answers;
@@ -204,13 +205,19 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
   /** Serves a lease operation whose read index has been applied. */
   serve(group: Group, pending: PendingOperation): void {
     const { answers, store, maps, clock } = this.parts;
-    const { requestId, kind, bucketId, key, condition, expectedRevision } = pending.operation;
+    const { requestId, kind, bucketId, key, condition, expectedRevision, callSequence } = pending.operation;
     if (!this.leads(group)) {
       answers.answer(pending, answers.notLeader(requestId, group.leaderNode, false));
       return;
     }
     if (store.places.hasLost(group.shardId, key)) {
       answers.answer(pending, elsewhereResult(requestId));
+      return;
+    }
+    // A revocation that was given up must not end a later lease of the same name.
+    const isOrdered = kind === OperationKind.EndLease && callSequence;
+    if (isOrdered && store.calls.isFenced(group.shardId, pending.operation, writerOf(pending), callSequence)) {
+      answers.answer(pending, orderRefusalResult(requestId, OrderRefusal.Fenced));
       return;
     }
     const wanted = condition === ConditionKind.Revision ? expectedRevision : 0;

@@ -2,7 +2,7 @@
  * Writes that had no effect because a transaction had locked their key. They are proposed again once the key is
  * unlocked.
  *
- * Invariant: a write that is refused has not taken effect and never will.
+ * Invariant: the rest of a key's batch is released or given up as a whole, in its order.
  */
 import type { Clock } from '../../../base/index.js';
 import {
@@ -24,10 +24,23 @@ const maxWaitMs = 1000;
 
 const nobody: SessionReference = { clientId: '', ackedBelow: 0 };
 
-/** The write is command number `at` of the applied entry `batch`. */
-export function lockedWrite(pending: PendingOperation, batch: CommandBatch, at: number, clock: Clock): LockedWrite {
+/**
+ * The write is command number `at` of the applied entry `batch`. `previous` is the command before it, if that waits too.
+ */
+export function lockedWrite(
+  pending: PendingOperation,
+  batch: CommandBatch,
+  at: number,
+  clock: Clock,
+  previous?: LockedWrite,
+): LockedWrite {
   const { operation } = pending;
   const session = batch.sessions[(batch.commands[at]?.session ?? 0) - 1] ?? nobody;
+  if (operation.predecessor) {
+    if (previous !== undefined) return { pending, session, keys: previous.keys, givenUpMs: previous.givenUpMs };
+    // The predecessor was decided, so this write now starts the batch.
+    operation.predecessor = 0;
+  }
   const keys = operation.kind === OperationKind.Transaction ? keysOfStep(decodeStep(operation.value)) : [operation];
   return { pending, session, keys, givenUpMs: clock.nowMs() + maxWaitMs };
 }

@@ -111,21 +111,23 @@ export class OperationServer {
    * operation once. The duplicate of a write may share the response of the other copy.
    */
   take(batch: OperationBatch, replyTo: ReplyTo): void {
-    const { clock, maps, groups, answers } = this.parts;
+    const { clock, maps, groups, writes } = this.parts;
     const fault = faultOfBatch(batch);
+    const { clientId, operations } = batch;
+    const takenAt = momentOf(clock.nowMs());
     if (fault === undefined && this.history.admits(maps.current, batch.mapEpoch, batch.mapBranches)) {
       this.counters.batches++;
       const wallMs = clock.wallMs();
-      const takenAt = momentOf(clock.nowMs());
-      for (const operation of batch.operations)
-        this.accept({ operation, replyTo, takenAt, steps: undefined }, batch, wallMs);
-      this.parts.writes.endBatch();
+      for (const operation of operations)
+        this.accept({ operation, replyTo, clientId, takenAt, steps: undefined }, batch, wallMs);
     } else {
       const code = fault === undefined ? 'WRONG_SHARD' : 'BAD_REQUEST';
-      for (const { requestId } of batch.operations) {
-        answers.refuse(replyTo, errorResult(requestId, code, fault ?? otherHistoryWords));
+      for (const operation of operations) {
+        const refusal = errorResult(operation.requestId, code, fault ?? otherHistoryWords);
+        this.refuse({ operation, replyTo, clientId, takenAt, steps: undefined }, refusal);
       }
     }
+    writes.refusals.flush();
     groups.schedule();
   }
 
@@ -225,11 +227,11 @@ export class OperationServer {
     groups.mark(group);
   }
 
-  /** A duplicate of a write that is under way gets no refusal, because the client would apply it to both. */
   private refuse(pending: PendingOperation, refusal: OperationResult): void {
     const { answers, groups, maps, writes } = this.parts;
     const { operation, replyTo } = pending;
     const group = isWrite(operation) ? groups.get(maps.shardAt(ringHash(operation.key))) : undefined;
-    if (group === undefined || !writes.isDuplicate(group, pending)) answers.refuse(replyTo, refusal);
+    if (group === undefined) answers.refuse(replyTo, refusal);
+    else writes.refusals.add(group, pending, refusal, false);
   }
 }

@@ -140,6 +140,13 @@ export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease, 
   return refusalWords(code) ?? '';
 };
 
+/** `code` is an `OrderRefusal`. */
+export function orderRefusalResult(requestId: number, code: number): OperationResult {
+  const result = okResult(requestId, 0, false);
+  result.code = code;
+  return result;
+}
+
 const splitMessage = 'the shard was split, and the key is in the other half';
 
 export const elsewhereResult = (requestId: number): OperationResult =>

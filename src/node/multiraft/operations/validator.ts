@@ -17,6 +17,7 @@ import {
   ConditionKind,
   ConsistencyLevel,
   isLeaseKind,
+  isLoggedRead,
   isReadKind,
   isValidStamp,
   longestInEdit,
@@ -49,6 +50,7 @@ const isMergeKind = (kind: OperationKind): boolean =>
   kind === OperationKind.TakeOver ||
   kind === OperationKind.Edit ||
   (kind >= OperationKind.Add && kind <= OperationKind.Disable);
+/** Whether the operation goes through the log, which a logged read does too. */
 export const isWrite = ({ kind }: Operation): boolean => commandKindOf(kind) !== undefined;
 
 /** Whether the write applies the bucket's default TTL, if there is one. */
@@ -108,6 +110,23 @@ function faultOfStamp(operation: Operation, bucket: MapBucket | undefined): stri
   return isLogged && sequence > 0 ? undefined : 'a stamp requires a write with a sequence, in a bucket with leaders';
 }
 
+/** Whether the operation exists only to keep calls in order. It changes no key. */
+const isOrderingKind = (kind: OperationKind): boolean => kind === OperationKind.FenceKey || isLoggedRead(kind);
+
+/** Returns why the operation's place in the order of calls is invalid. A leaderless bucket ignores a call sequence. */
+function faultOfCallOrder(operation: Operation, bucket: MapBucket | undefined): string | undefined {
+  const { kind, sequence, callSequence = 0, writer = 0, predecessor = 0 } = operation;
+  if (callSequence === 0 && predecessor === 0 && !isOrderingKind(kind)) return undefined;
+  if (callSequence === 0 || !isStorable(callSequence) || !isStorable(writer) || predecessor >= callSequence)
+    return 'a call sequence must be above its predecessor and below 2^48, and a writer below 2^48';
+  if (!isWrite(operation) || bucket?.merging !== undefined) {
+    const needsLog = predecessor > 0 || isOrderingKind(kind);
+    return needsLog ? 'key fences and batches require logged operations, in a bucket with leaders' : undefined;
+  }
+  if (kind === OperationKind.FenceKey) return predecessor > 0 ? 'a key fence cannot have a predecessor' : undefined;
+  return sequence === 0 ? 'a write with a call sequence requires a sequence' : undefined;
+}
+
 /** Returns which size limit the key or value exceeds, if any. */
 export function faultOfSize(
   operation: Pick<Operation, 'key' | 'value' | 'expectedValue'>,
@@ -143,6 +162,7 @@ const takesMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
   kind !== OperationKind.Purge &&
   kind !== OperationKind.Trim &&
   kind !== OperationKind.Fence &&
+  kind !== OperationKind.FenceKey &&
   kind !== OperationKind.Decision;
 
 export type ValidatorParts = {
@@ -162,7 +182,7 @@ export class Validator {
   refusalOf(operation: Operation, bucket: MapBucket | undefined, mapEpoch: number): OperationResult | undefined {
     const { maps, store } = this.parts;
     const { requestId } = operation;
-    const form = faultOfForm(operation) ?? faultOfStamp(operation, bucket);
+    const form = faultOfForm(operation) ?? faultOfStamp(operation, bucket) ?? faultOfCallOrder(operation, bucket);
     if (form !== undefined) return errorResult(requestId, 'BAD_REQUEST', form);
     // A started transaction must finish even if its bucket was removed. `StepValidator` checks the buckets of other
     // steps.
@@ -178,7 +198,7 @@ export class Validator {
     if (page !== undefined) return errorResult(requestId, 'BAD_REQUEST', page);
     const size = bucket === undefined ? undefined : this.faultOfSize(operation, bucket);
     if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
-    const delay = this.delayOf(operation);
+    const delay = this.delayOf(operation, bucket);
     return delay === undefined ? undefined : errorResult(requestId, 'BUSY', delay);
   }
 
@@ -210,7 +230,7 @@ export class Validator {
   }
 
   /** Returns why the client should retry later, if it should. */
-  private delayOf(operation: Operation): string | undefined {
+  private delayOf(operation: Operation, bucket: MapBucket | undefined): string | undefined {
     const { options, maps, store, answers, memory } = this.parts;
     const { maxInflightOperations, maxPendingWriteBytes } = options.limits;
     if (operation.maxOldValueBytes > 0 && !supports(maps.featureLevel, 'oldValues')) {
@@ -240,6 +260,9 @@ export class Validator {
     if (operation.stamp !== undefined && !supports(maps.featureLevel, 'writeStamps')) {
       return `this node has not heard yet that every node checks stamps (feature level ${levelFor('writeStamps')})`;
     }
+    if (operation.callSequence && bucket?.merging === undefined && !supports(maps.featureLevel, 'callOrder')) {
+      return `this node has not heard yet that every node orders calls (feature level ${levelFor('callOrder')})`;
+    }
     if (answers.inflight >= maxInflightOperations) return `${answers.inflight} operations are in flight on this node`;
     if (memory !== undefined && takesMemory(operation)) {
       const refusal = memory.refusalOf(writtenBytesOf(operation), answers.bytesAheadOf(operation));
@@ -253,7 +276,7 @@ export class Validator {
   /** Returns an error if this Raft-replicated bucket does not support the operation. */
   misfitOf(operation: Operation, bucket: MapBucket): OperationResult | undefined {
     const { requestId, kind, merging } = operation;
-    if (bucket.mirror !== undefined && isWrite(operation) && !isOfTransaction(operation)) {
+    if (bucket.mirror !== undefined && isWrite(operation) && !isOfTransaction(operation) && !isOrderingKind(kind)) {
       return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));
     }
     if (!isMergeKind(kind) && merging.length === 0) return undefined;
@@ -267,8 +290,8 @@ export class Validator {
   /** Whether a node with a full disk accepts this write, because it frees space and the log can hold it. */
   isTakenWhileFull({ kind, maxOldValueBytes }: Operation): boolean {
     const isRemoval = kind === OperationKind.Delete || kind === OperationKind.Purge || kind === OperationKind.Trim;
-    // A JetStream client's removal may need a fence first.
-    const isNeeded = isRemoval || kind === OperationKind.Fence;
+    // A removal may need a fence first.
+    const isNeeded = isRemoval || kind === OperationKind.Fence || kind === OperationKind.FenceKey;
     // A removal that returns the old value keeps that value on disk, with its request record.
     return isNeeded && maxOldValueBytes === 0 && this.parts.wal.fullSinceMs === undefined;
   }

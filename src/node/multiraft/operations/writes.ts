@@ -6,23 +6,25 @@
  * 1. A write is answered with success or CONFLICT only after its entry was applied here, and so is durable on a
  *    majority.
  * 2. A write whose outcome this node cannot know (it lost leadership after proposing it) gets NOT_LEADER with
- *    `maybeHappened`. Every other refusal means that the write did not and will not take effect.
+ *    `maybeHappened`. A refusal without that flag means that the write did not and will not take effect.
  * 3. A write whose key is locked by a transaction waits until it is unlocked.
  * 4. While a backup pauses the shard's writes, they accumulate and nothing is proposed.
- * 5. A write that arrived twice is answered by the outcome of the duplicate that may take effect. A client would apply
- *    a refusal of one duplicate to both.
+ * 5. Every refusal that the shard has not recorded goes through `WriteRefusals`, because the write may have a duplicate.
  */
 import { type Clock, emptyBytes, momentOf, msBetween } from '../../../base/index.js';
 import {
   type CommandBatch,
+  ConsistencyLevel,
   codeOf,
   countOfPage,
   decodeCommandBatch,
+  isLoggedRead,
   locksHeldWords,
   type MapBucket,
   type OperationBatch,
   OperationKind,
   type OperationResult,
+  OrderRefusal,
   okCode,
   type SessionReference,
 } from '../../../protocol/wire/index.js';
@@ -42,22 +44,25 @@ import type { PendingOperation, PendingProposal, WriteSteps } from '../groups/pe
 import type { LocalMap } from '../map/local-map.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import type { Answers } from './answers.js';
-import { DuplicateCheck } from './duplicate-writes.js';
 import { LeaseMemory } from './lease-memory.js';
 import { LeaseRules } from './lease-rules.js';
 import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
 import { bucketLimitWords, isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
 import { isPageKind, misfitOfPage } from './page-checks.js';
 import { type CpuState, ProposalPacing } from './proposal-pacing.js';
-import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './results.js';
+import { errorResult, messageOfOutcome, okResult, orderRefusalResult, reusedIdWords } from './results.js';
 import { givesTime } from './validator.js';
 import { appendLimitOf, appendRemedyOf, type ValueLimitParts } from './value-limit.js';
+import { WriteRefusals } from './write-refusals.js';
 
 export type ShardWritesParts = {
   /** See `ClusterTime` for `disputedMs`. */
   readonly clock: Clock & { readonly disputedMs?: number };
   readonly options: Pick<HostOptions, 'limits'>;
-  readonly store: Pick<StateMachine, 'foresee' | 'oldValues' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
+  readonly store: Pick<
+    StateMachine,
+    'foresee' | 'oldValues' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets' | 'calls'
+  >;
   readonly groups: RaftGroups;
   readonly maps: LocalMap;
   readonly bus: ValueLimitParts['bus'];
@@ -66,21 +71,26 @@ export type ShardWritesParts = {
   readonly bounds?: Pick<BucketQuotas, 'delayOf' | 'admit' | 'makeSpace' | 'onProposed'>;
 };
 
+const isUnrecorded = ({ code }: Outcome): boolean =>
+  code !== okCode &&
+  (code === OrderRefusal.OutOfOrder || code === OrderRefusal.Fenced || codeOf(code) === 'WRONG_SHARD');
+
 export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, TurnEnder {
-  readonly counters = { puts: 0, deletes: 0, leasesRefused: 0 };
+  readonly counters = { puts: 0, deletes: 0, leasesRefused: 0, loggedReads: 0, writesFenced: 0 };
   private mayHaveLockedWrites = false;
-  private arrivals: DuplicateCheck | undefined;
+  readonly refusals: WriteRefusals;
   private readonly leaseRules: LeaseRules;
   private readonly leaseMemory: LeaseMemory;
   readonly pacing: ProposalPacing;
 
   constructor(private readonly parts: ShardWritesParts) {
+    this.refusals = new WriteRefusals(parts);
     this.leaseRules = new LeaseRules(parts.store);
     this.leaseMemory = new LeaseMemory(parts, this.counters);
     this.pacing = new ProposalPacing(parts.clock, parts.groups, parts.cpu);
   }
 
-  /** `wallMs` is the time that all replicas use when they apply the write. */
+  /** `wallMs` is the time that all replicas use when they apply the write. The caller must flush `refusals`. */
   take(
     group: Group,
     pending: PendingOperation,
@@ -93,7 +103,8 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     const { kind } = operation;
     if (kind === OperationKind.Delete || kind === OperationKind.Purge || kind === OperationKind.Trim)
       this.counters.deletes++;
-    else if (kind !== OperationKind.Fence)
+    else if (isLoggedRead(kind)) this.counters.loggedReads++;
+    else if (kind !== OperationKind.Fence && kind !== OperationKind.FenceKey)
       this.counters.puts += isPageKind(kind) ? countOfPage(operation.value, kind === OperationKind.RestorePage) : 1;
     if (bucket !== undefined && isRefusedByShard(operation, bucket, this.parts.maps.featureLevel)) {
       turnIntoRefusal(operation, bucketLimitWords(bucket));
@@ -109,32 +120,16 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       operation.ttlMs += this.parts.clock.disputedMs ?? 0;
     const whyFull = this.leaseMemory.whyRefused(group.shardId, operation);
     if (whyFull !== undefined) {
-      this.refuseNew(group, pending, errorResult(operation.requestId, 'TOO_LARGE', whyFull));
+      this.refusals.add(group, pending, errorResult(operation.requestId, 'TOO_LARGE', whyFull));
       return;
     }
     const why = bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket);
     const isHeld = this.leaseRules.isHeldBack(operation, this.parts.maps.current, wallMs);
     if (why !== undefined || isHeld) {
-      this.refuseNew(group, pending, errorResult(operation.requestId, 'BUSY', why ?? locksHeldWords));
+      this.refusals.add(group, pending, errorResult(operation.requestId, 'BUSY', why ?? locksHeldWords));
       return;
     }
     this.gather(group, pending, batch, bucket, wallMs);
-  }
-
-  /** Whether another copy of a newly arrived write is under way. The check is valid until `endBatch`. */
-  isDuplicate(group: Group, pending: PendingOperation): boolean {
-    this.arrivals ??= new DuplicateCheck();
-    return this.arrivals.hasCopy(group, pending);
-  }
-
-  /** Called after the operations of one message have been taken. */
-  endBatch(): void {
-    this.arrivals = undefined;
-  }
-
-  private refuseNew(group: Group, pending: PendingOperation, result: OperationResult): void {
-    if (this.isDuplicate(group, pending)) this.parts.answers.end(pending);
-    else this.parts.answers.answer(pending, result);
   }
 
   private gather(
@@ -147,7 +142,10 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     const maxValueBytes = pending.operation.kind === OperationKind.Append ? appendLimitOf(this.parts, bucket) : 0;
     const fullBuckets = this.parts.bounds?.admit(group, pending.operation);
     if (group.builder.oldBytesOf === undefined) this.weighOldValues(group);
-    group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets);
+    if (!group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets)) {
+      this.refusals.add(group, pending, orderRefusalResult(pending.operation.requestId, OrderRefusal.OutOfOrder));
+      return;
+    }
     const valueBytes = pending.operation.value.length;
     if (typeof pending.replyTo === 'string') this.pacing.noteWrite(valueBytes);
     else this.pacing.noteLocalWrite(valueBytes, this.parts.answers.inflightWrites);
@@ -166,13 +164,15 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       pending.freeAt = momentOf(clock.nowMs());
       // Other writes may have used up the quota while this one waited.
       const delay = bounds?.delayOf(group, pending.operation);
-      if (delay !== undefined) this.refuse([pending], group, (id) => errorResult(id, 'BUSY', delay));
+      if (delay !== undefined)
+        this.refusals.add(group, pending, errorResult(pending.operation.requestId, 'BUSY', delay));
       else this.gather(group, pending, session, maps.bucket(pending.operation.bucketId), clock.wallMs());
     }
     if (free.length > 0) groups.mark(group);
   }
 
   check(nowMs: number): void {
+    this.refusals.inherited.prune();
     if (!this.mayHaveLockedWrites) return;
     this.mayHaveLockedWrites = false;
     for (const group of this.parts.groups) {
@@ -183,6 +183,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       this.refuse(operations, group, (id) => errorResult(id, 'BUSY', 'a transaction has the key'));
       if (operations.length > 0) this.parts.groups.schedule();
     }
+    this.refusals.flush();
   }
 
   hasGathered({ builder }: Group): boolean {
@@ -218,6 +219,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
         this.refuseAsNotLeader(operations, group);
       }
     }
+    this.refusals.flush();
   }
 
   /** Answers the operations of the applied entries. */
@@ -230,7 +232,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       done++;
       if (proposal.term !== entry.term) {
         // Another leader's entry was committed at this index, so this proposal never will be.
-        this.refuseAsNotLeader(proposal.operations, group, proposal);
+        this.refuseAsNotLeader(proposal.operations, group);
         proposal.settle?.('lost');
         continue;
       }
@@ -241,6 +243,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     }
     if (done > 0) proposals.splice(0, done);
     this.retryFree(group);
+    this.refusals.flush();
   }
 
   private answerApplied(
@@ -257,30 +260,38 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       if (outcome === undefined) continue;
       if (outcome === lockedOutcome) {
         batch ??= decodeCommandBatch(entry.data);
-        group.lockedWrites.push(lockedWrite(pending, batch, at, this.parts.clock));
+        const previous = outcomes[at - 1] === lockedOutcome ? group.lockedWrites.at(-1) : undefined;
+        group.lockedWrites.push(lockedWrite(pending, batch, at, this.parts.clock, previous));
         this.mayHaveLockedWrites = true;
         continue;
       }
-      const { operation } = pending;
-      const result = okResult(operation.requestId, outcome.revision, outcome.found);
+      const result = this.resultOf(pending, outcome);
       result.appliedIndex = index;
-      if (operation.maxOldValueBytes > 0 || operation.kind === OperationKind.Fence) {
-        result.found = outcome.oldValue !== undefined;
-        result.value = outcome.oldValue ?? emptyBytes;
-      }
-      if (operation.kind === OperationKind.Fence)
-        result.ageMs = Math.floor(
-          msBetween((pending.steps as WriteSteps).proposedAt, momentOf(this.parts.clock.nowMs())),
-        );
-      if (outcome.number !== undefined) result.number = outcome.number;
-      if (outcome.code !== okCode) {
-        result.code = outcome.code;
-        result.message = outcome === reusedIdOutcome ? reusedIdWords : messageOfOutcome(outcome.code, operation);
-        if (operation.kind === OperationKind.Append && codeOf(outcome.code) === 'TOO_LARGE')
-          result.message += appendRemedyOf(this.parts, this.parts.maps.bucket(operation.bucketId));
-      }
-      this.parts.answers.answer(pending, result);
+      if (outcome.code === OrderRefusal.Fenced) this.counters.writesFenced++;
+      if (isUnrecorded(outcome)) this.refusals.add(group, pending, result);
+      else this.parts.answers.answer(pending, result);
     }
+  }
+
+  private resultOf({ operation, steps }: PendingOperation, outcome: Outcome): OperationResult {
+    const { kind } = operation;
+    const result = okResult(operation.requestId, outcome.revision, outcome.found, outcome.oldValue);
+    if (isLoggedRead(kind)) {
+      result.servedLevel = ConsistencyLevel.Linearizable;
+      result.expiresAtMs = outcome.number ?? 0;
+    } else {
+      if (operation.maxOldValueBytes > 0 || kind === OperationKind.Fence) result.found = outcome.oldValue !== undefined;
+      else result.value = emptyBytes;
+      if (outcome.number !== undefined) result.number = outcome.number;
+    }
+    if (kind === OperationKind.Fence)
+      result.ageMs = Math.floor(msBetween((steps as WriteSteps).proposedAt, momentOf(this.parts.clock.nowMs())));
+    if (outcome.code === okCode) return result;
+    result.code = outcome.code;
+    result.message = outcome === reusedIdOutcome ? reusedIdWords : messageOfOutcome(outcome.code, operation);
+    if (kind === OperationKind.Append && codeOf(outcome.code) === 'TOO_LARGE')
+      result.message += appendRemedyOf(this.parts, this.parts.maps.bucket(operation.bucketId));
+    return result;
   }
 
   /** Fails the proposals of an ended leadership, whose outcome is unknown. */
@@ -294,6 +305,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     if (leaderTerm > 0) return;
     for (const { operations } of group.builder.take()) this.refuseAsNotLeader(operations, group);
     this.refuseAsNotLeader(this.takeLocked(group), group);
+    this.refusals.flush();
   }
 
   private takeLocked(group: Group): readonly PendingOperation[] {
@@ -302,10 +314,11 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     return locked;
   }
 
-  /** Answers all writes of a removed replica. Those not yet proposed definitely fail. */
+  /** Answers all writes of a removed replica. */
   onRemoved(group: Group): void {
-    for (const { operations } of group.builder.take()) this.parts.answers.answerNotLeader(operations, group);
-    this.parts.answers.answerNotLeader(this.takeLocked(group), group);
+    for (const { operations } of group.builder.take()) this.refuseAsNotLeader(operations, group);
+    this.refuseAsNotLeader(this.takeLocked(group), group);
+    this.refusals.flush();
     this.giveUp(group, group.proposals.splice(0));
   }
 
@@ -317,26 +330,16 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     }
   }
 
-  /**
-   * Refuses writes that will not take effect, except those with a duplicate under way. `own` is the proposal they
-   * were in.
-   */
   private refuse(
     operations: readonly PendingOperation[],
     group: Group,
     result: (requestId: number) => OperationResult,
-    own?: PendingProposal,
   ): void {
-    const { answers } = this.parts;
-    const duplicates = new DuplicateCheck(own);
-    for (const pending of operations) {
-      if (duplicates.hasCopy(group, pending)) answers.end(pending);
-      else answers.answer(pending, result(pending.operation.requestId));
-    }
+    for (const pending of operations) this.refusals.add(group, pending, result(pending.operation.requestId));
   }
 
-  private refuseAsNotLeader(operations: readonly PendingOperation[], group: Group, own?: PendingProposal): void {
+  private refuseAsNotLeader(operations: readonly PendingOperation[], group: Group): void {
     const { answers } = this.parts;
-    this.refuse(operations, group, (id) => answers.notLeader(id, group.leaderNode, false), own);
+    this.refuse(operations, group, (id) => answers.notLeader(id, group.leaderNode, false));
   }
 }

@@ -10,7 +10,8 @@
  * 5. A command on a key that a transaction has locked does nothing and is not remembered. The leader proposes it again.
  * 6. A command on a key that a split has moved away does nothing and is not remembered either. The client retries at
  *    the other half, which has inherited this shard's remembered outcomes.
- * 7. A command that is refused for its stamp does nothing and is not remembered, so its request id stays unused.
+ * 7. A command that is refused for its stamp or its call order does nothing and is not remembered, so its request id
+ *    stays unused. A remembered outcome takes precedence over such a refusal.
  */
 import { assert, supports } from '../../../base/index.js';
 import {
@@ -38,9 +39,11 @@ import { effectOf, hasKey, needsOldValue, outlivesBucket } from './command-kinds
 import { comparedRevision, holds } from './conditions.js';
 import { ofDroppedBucket, refused } from './effect.js';
 import { EntryDeduplicator } from './entry-deduplicator.js';
+import { EntryOrder, writerOf } from './entry-order.js';
 import { overfills } from './full-bucket.js';
 import { isPage, writePage } from './key-page.js';
 import type { KeyWriter } from './key-writer.js';
+import { isReadCommand, loggedRead } from './logged-read.js';
 import type { Prefetched } from './prefetch.js';
 import type { PreparedEntry } from './prepared-entry.js';
 import { put } from './put.js';
@@ -50,6 +53,9 @@ const conflict = codeNumber('CONFLICT');
 const tooLarge = codeNumber('TOO_LARGE');
 const notUnique = codeNumber('NOT_UNIQUE');
 const bucketFull = codeNumber('BUCKET_FULL');
+const fenceRaised: Outcome = { code: okCode, revision: 0, found: true };
+
+const isKeyFence = ({ kind }: Command): boolean => kind === CommandKind.FenceKey;
 
 export type AppliedEntry = {
   readonly entry: Entry;
@@ -71,6 +77,8 @@ export type StepApplier = {
 };
 
 export class Applier {
+  readonly counters = { keyFencesEvicted: 0 };
+
   constructor(
     private readonly pipeline: WritePipeline,
     private readonly reader: Reader,
@@ -112,9 +120,12 @@ export class Applier {
       const { slot } = shard;
       shard.advanceTime(prepared.timeStampMs);
       if (shard.slot > slot && supports(shard.featureLevel, 'durableOutcomes')) this.onSlotOver(shard);
+      if (shard.slot > slot) shard.fences.expire(shard.sessionTimeMs, this.pendingOf(shard));
     }
     const outcomes =
-      sessions.length > 0 ? this.applyOnce(shard, prepared, lookedUp) : this.applyAll(shard, prepared, lookedUp);
+      sessions.length > 0 || prepared.commands.some(isKeyFence)
+        ? this.applyOnce(shard, prepared, lookedUp)
+        : this.applyAll(shard, prepared, lookedUp);
     shard.appliedIndex = entry.index;
     shard.appliedTerm = entry.term;
     if (shard.isSessionTableDue) this.writeSessions(shard);
@@ -152,6 +163,7 @@ export class Applier {
     const sessions = withoutAcknowledgements(shard, prepared.sessions);
     const memory = new EntryDeduplicator(shard, sessions, commands.length, lookedUp.records, this.pendingOf);
     const outcomes = new Array<Outcome>(commands.length);
+    const order = new EntryOrder(shard, prepared, outcomes);
     for (let at = 0; at < commands.length; at++) {
       const command = commands[at] as Command;
       if (isElsewhere(shard, command, steps?.[at])) {
@@ -163,10 +175,17 @@ export class Applier {
         outcomes[at] = shard.receiver.fence(stamp, shard.arc, shard.timeMs);
         continue;
       }
+      if (isKeyFence(command)) {
+        outcomes[at] = this.raiseFence(shard, command, writerOf(command, prepared));
+        continue;
+      }
       const refusal = stamp && shard.receiver.refusalOf(stamp);
-      const decided = memory.recall(command) ?? refusal;
+      const disorder = order.refusalOf(at);
+      const decided =
+        memory.recall(command) ?? refusal ?? (disorder && (memory.recallDecision(command, steps?.[at]) ?? disorder));
       const outcome = decided ?? this.applyCommand(shard, command, lookedUp, steps?.[at], memory);
       outcomes[at] = outcome;
+      if (command.kind === CommandKind.Get) order.noteRead(outcome);
       const isFinal = outcome !== lockedOutcome && outcome !== scatteredOutcome;
       if (decided === undefined && isFinal) memory.remember(command, outcome);
       // A write that lacks a uniqueness check comes again as a transaction, and its successors must wait for that.
@@ -175,6 +194,13 @@ export class Applier {
     }
     memory.finish(entry.index);
     return outcomes;
+  }
+
+  private raiseFence(shard: ShardState, command: Command, writer: number): Outcome {
+    const { callSequence = 0 } = command;
+    const hasEvicted = shard.fences.raise(command, writer, callSequence, shard.sessionTimeMs, this.pendingOf(shard));
+    if (hasEvicted) this.counters.keyFencesEvicted++;
+    return fenceRaised;
   }
 
   private applyCommand(
@@ -217,6 +243,7 @@ export class Applier {
   private applyDecided(shard: ShardState, command: Command, lookedUp: Prefetched): Outcome {
     const before = this.before(command, lookedUp);
     const current = before !== undefined && isLive(before, shard.timeMs) ? before : undefined;
+    if (isReadCommand(command)) return loggedRead(command, current);
     if (command.condition !== ConditionKind.None) {
       const revision = comparedRevision(command, before, current, shard.timeMs);
       if (!holds(command, current, revision)) return { code: conflict, revision, found: current !== undefined };

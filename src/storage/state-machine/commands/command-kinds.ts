@@ -27,7 +27,7 @@ import { split } from './split.js';
 import { touch } from './touch.js';
 import { trim } from './trim.js';
 
-/** Every kind except fences, and transactions and pages, which involve several keys. */
+/** Every kind except fences, logged reads, and transactions and pages, which involve several keys. */
 const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.Put]: put,
   [CommandKind.Delete]: deleteOrMark,
@@ -72,7 +72,11 @@ export const needsOldValue = ({
   fullBuckets,
   keepsTtl,
 }: Command): boolean =>
-  (kind !== CommandKind.Put && kind !== CommandKind.Restore && !isOfLease(kind) && !isPage(kind)) ||
+  (kind !== CommandKind.Put &&
+    kind !== CommandKind.Restore &&
+    kind !== CommandKind.FenceKey &&
+    !isOfLease(kind) &&
+    !isPage(kind)) ||
   condition !== ConditionKind.None ||
   maxOldValueBytes > 0 ||
   maxVersions > 1 ||
@@ -87,6 +91,7 @@ export function needsOldBytes({ kind, key, condition, maxOldValueBytes, maxVersi
     case CommandKind.Purge:
     case CommandKind.Evict:
     case CommandKind.Refuse:
+    case CommandKind.Exists:
       return false;
     case CommandKind.Delete:
     case CommandKind.Reclaim:

@@ -6,7 +6,7 @@
  * the second level on, outcomes are forgotten only by age (`request-records.ts`).
  */
 import { mapKey, supports } from '../../../base/index.js';
-import type { Command } from '../../../protocol/wire/index.js';
+import { type Command, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
 import { parkedKey, requestKey } from '../records/remembered-keys.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
@@ -146,6 +146,12 @@ export class EntryDeduplicator {
       return outcome;
     }
     return undefined;
+  }
+
+  /** Returns the outcome with which an earlier attempt has decided the step's request id. */
+  recallDecision(command: Command, step: TransactionStep | undefined): Outcome | undefined {
+    if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return undefined;
+    return this.recallFor(command, mapKey(step.requestClient), step.requestSequence);
   }
 
   rememberFor(command: Command, clientId: string, sequence: number, outcome: Outcome): void {

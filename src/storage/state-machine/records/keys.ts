@@ -62,6 +62,7 @@ export const SystemKind = {
   FailoverLog: 41,
   BucketHeads: 42,
   Receiver: 43,
+  KeyFences: 44,
 } as const;
 export type SystemKind = (typeof SystemKind)[keyof typeof SystemKind];
 
@@ -85,6 +86,7 @@ export const shardRecords = [
   SystemKind.FailoverLog,
   SystemKind.BucketHeads,
   SystemKind.Receiver,
+  SystemKind.KeyFences,
 ] as const;
 
 /** The records that are local to a replica. They are removed with the shard, but are not in snapshots. */

@@ -46,6 +46,8 @@ const requestKinds: readonly CommandKind[] = [
   CommandKind.Transaction,
   CommandKind.GrantLease,
   CommandKind.EndLease,
+  CommandKind.Get,
+  CommandKind.Exists,
 ];
 const getdelKind = 15;
 

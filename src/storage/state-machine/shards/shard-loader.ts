@@ -1,6 +1,6 @@
 /** Loads a shard's state other than its data. */
 
-import { systemShardId } from '../../../base/index.js';
+import { supports, systemShardId } from '../../../base/index.js';
 import { FailoverLog } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
@@ -66,6 +66,8 @@ export async function loadShard(
     if (index > shard.sessionTableIndex) replayOutcomes(shard.sessions, record);
     shard.noteOutcomeRecord(index, record.length);
   }
+  if (supports(shard.featureLevel, 'callOrder'))
+    shard.fences.load(await readAll(engine, systemRange(shardId, SystemKind.KeyFences)));
   if (shardId !== systemShardId) await loadTransactions(engine, shard);
   return true;
 }

@@ -31,6 +31,7 @@ import {
   SystemKind,
   systemKey,
 } from '../records/keys.js';
+import { KeyFences } from '../sessions/key-fences.js';
 import { OutcomeRecord } from '../sessions/outcome-record.js';
 import { type SessionLimits, SessionTable } from '../sessions/sessions.js';
 import { BucketHeads } from './bucket-heads.js';
@@ -136,6 +137,7 @@ export class ShardState {
   uniqueFields = new UniqueFields();
   heads = new BucketHeads();
   receiver = new ReceiverState();
+  readonly fences: KeyFences;
   /**
    * The tallies of the buckets with a quota, if any. They are derived locally, and do not affect how entries are
    * applied.
@@ -174,6 +176,7 @@ export class ShardState {
     this.removals = new RemovalTally(removalLimits);
     this.sessions = new SessionTable(limits);
     this.leases = new LeaseTable(shardId);
+    this.fences = new KeyFences(shardId);
   }
 
   /** A split changes the arc. Long-running work continues with the arc that it started with. */

@@ -196,6 +196,7 @@ export class Splitter {
     put(SystemKind.Position, encodePosition(this.positionOfHalf(shard)));
     put(SystemKind.Arc, encodeKeptArc({ ...half, keepsOutcomesUntilMs: shard.sessionTimeMs + shard.rememberedMs }));
     this.copySessions(shard, into, pending);
+    shard.fences.copyTo(into, pending);
     if (Number.isFinite(shard.removalsFrom)) pending.put(removalKey(into, 0), encodeRemovalsFrom(shard.revision));
     const { droppedBuckets, uniqueFields, indexes, featureLevel } = shard;
     if (droppedBuckets.size > 0) put(SystemKind.DroppedBuckets, encodeDroppedBuckets(droppedBuckets, featureLevel));

@@ -64,6 +64,7 @@ async function started(history = 0) {
     store: {
       leasesOf: (id) => fixture.store.leasesOf(id),
       places: fixture.store.places,
+      calls: fixture.store.calls,
       oldValues: fixture.store.oldValues,
     },
     maps: maps as never,

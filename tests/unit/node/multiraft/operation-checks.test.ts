@@ -24,6 +24,7 @@ import {
   type Operation,
   OperationKind,
 } from '../../../../src/protocol/wire/index.js';
+import type { StateMachine } from '../../../../src/storage/state-machine/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { putOperation } from '../../../support/put-operation.js';
 import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';
@@ -53,12 +54,16 @@ async function outcomeOf(
   );
   let accepted = false;
   const limits = { maxKeyBytes: 100, maxValueBytes: 100, maxInflightOperations: 10, maxPendingWriteBytes: 1000 };
+  const calls: Partial<StateMachine['calls']> = {
+    hasSucceeded: () => false,
+    lookUp: (_shard, _write, done) => done(false),
+  };
   const parts = {
     bus,
     clock,
     largeAnswers,
     options: { cluster: 'test', nodeId: nodeId('n1'), limits },
-    store: { pendingWriteBytes: 0, isDropped: () => false, oldValues: { bytesFor: () => 0 } },
+    store: { pendingWriteBytes: 0, isDropped: () => false, oldValues: { bytesFor: () => 0 }, calls },
     maps: {
       current: {},
       bucket: () => ({ id: 1, name: 'default', maxValueBytes: 0, merging }),
@@ -75,7 +80,7 @@ async function outcomeOf(
     }),
     groups: {
       get: () => ({
-        ...{ raft: { isLeader: true }, builder: { add: () => {}, forEach: () => {} }, whileFull },
+        ...{ raft: { isLeader: true, unapplied: [] }, builder: { add: () => true, forEach: () => {} }, whileFull },
         ...{ newReads: [], proposals: [], lockedWrites: [] },
       }),
       mark: () => {

@@ -32,6 +32,7 @@ function fixture() {
   const raft = {
     configuration: { voters: [replicaId(1)] },
     leader: replicaId(2),
+    unapplied: [],
     propose: () => state.refusal ?? { index: ++state.lastIndex, term: state.term },
   };
   const spans = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 0 } });
@@ -47,7 +48,7 @@ function fixture() {
   const writes = new ShardWrites({
     ...{
       clock: systemClock,
-      store: { foresee: () => {}, oldValues: { bytesFor: () => 0 } } as never,
+      store: { foresee: () => {}, oldValues: { bytesFor: () => 0 }, calls: { hasSucceeded: () => false } } as never,
       groups: [] as never,
     },
     options: { limits: { maxValueBytes: 100 } } as never,
@@ -56,7 +57,7 @@ function fixture() {
     answers,
   });
   const take = (requestId: number): void => {
-    const operation = { ...putOperation(), requestId };
+    const operation = { ...putOperation(), requestId, sequence: requestId };
     const batch: OperationBatch = { clientId: '12345678', ackedBelow: 0, mapEpoch: 1, operations: [operation] };
     writes.take(group, { operation, replyTo: 'me', takenAt: 0, steps: undefined }, batch, undefined, 0);
   };

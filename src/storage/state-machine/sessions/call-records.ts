@@ -1,0 +1,57 @@
+/** Read-only access to what the shards remember of clients' calls, for the responses that do not come from the log. */
+import { mapKey, type ShardId } from '../../../base/index.js';
+import { type KeyName, type Operation, okCode } from '../../../protocol/wire/index.js';
+import type { Engine } from '../../engine/index.js';
+import { lastBucketId } from '../records/keys.js';
+import { clientIdBytes, requestKey } from '../records/remembered-keys.js';
+import type { ShardState } from '../shards/shard-state.js';
+import { decodeOutcome, slotsThatCount } from './request-records.js';
+
+type Write = Pick<Operation, 'bucketId' | 'key' | 'clientId' | 'sequence'>;
+
+/** The write may be malformed, since that is one reason to refuse it. */
+function requestKeysOf({ slot }: ShardState, write: Write): Buffer[] {
+  if (write.clientId.length !== clientIdBytes || write.bucketId > lastBucketId) return [];
+  return slotsThatCount(slot).map((written) => requestKey(write, mapKey(write.clientId), written));
+}
+
+const isSuccess = (record: Buffer | undefined, { sequence }: Write): boolean =>
+  record !== undefined && decodeOutcome(record, sequence)?.code === okCode;
+
+export class CallRecords {
+  constructor(
+    private readonly engine: Engine,
+    private readonly shards: ReadonlyMap<ShardId, ShardState>,
+    readonly counters: { readonly keyFencesEvicted: number },
+  ) {}
+
+  /** The number of key fences in all open shards. */
+  get keyFences(): number {
+    let count = 0;
+    for (const { fences } of this.shards.values()) count += fences.size;
+    return count;
+  }
+
+  isFenced(shardId: ShardId, name: KeyName, writer: number, callSequence: number): boolean {
+    return this.shards.get(shardId)?.fences.refuses(name, writer, callSequence) === true;
+  }
+
+  /** Whether memory shows that the write has succeeded. `clientId` owns its sequence. */
+  hasSucceeded(shardId: ShardId, write: Write, clientId: string): boolean {
+    const shard = this.shards.get(shardId);
+    if (shard === undefined) return false;
+    if (shard.sessions.find(clientId)?.recall(write.sequence)?.code === okCode) return true;
+    return requestKeysOf(shard, write).some((key) => isSuccess(shard.recall(mapKey(key)), write));
+  }
+
+  /** Looks a request id up in the engine. If the engine fails, the write may have succeeded. */
+  lookUp(shardId: ShardId, write: Write, done: (mayHaveSucceeded: boolean) => void): void {
+    const shard = this.shards.get(shardId);
+    const keys = shard === undefined ? [] : requestKeysOf(shard, write);
+    if (keys.length === 0) done(false);
+    else
+      this.engine.getMany(keys, (error, records) =>
+        done(error !== undefined || records.some((record) => isSuccess(record, write))),
+      );
+  }
+}

@@ -3,16 +3,18 @@
  * Method: a bare connection sends one message twice, and the leader has a reason to refuse only the second copy.
  */
 import test from '#ava';
-import type { NodeId } from '../../src/base/index.js';
+import { type NodeId, newestFeatureLevel } from '../../src/base/index.js';
 import {
   codeNumber,
   decodeResultBatch,
   encodeOperationBatch,
   nodeSubject,
+  type Operation,
   type OperationResult,
   okCode,
 } from '../../src/protocol/wire/index.js';
 import { putOperation } from '../support/put-operation.js';
+import { engineDelayMs } from './agreement.js';
 import { Life } from './life.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
@@ -23,10 +25,10 @@ function bareConnection(s: Scenario, node: NodeId) {
   const replyTo = bus.newInbox();
   const results: OperationResult[] = [];
   bus.subscribe('client', replyTo, ({ payload }) => results.push(...decodeResultBatch(payload).results));
-  const send = (requestId: number): void => {
-    const operations = [putOperation({ requestId, sequence: requestId })];
-    const batch = { clientId: '12345678', ackedBelow: 0, mapEpoch: s.map.epoch, operations };
-    bus.publish('client', nodeSubject(s.map.cluster, node), encodeOperationBatch(batch), { replyTo });
+  const send = (requestId: number, fields: Partial<Operation> = {}, to = node): void => {
+    const operations = [putOperation({ requestId, sequence: requestId, ...fields })];
+    const batch = { clientId: '12345678', ackedBelow: 1, mapEpoch: s.map.epoch, operations };
+    bus.publish('client', nodeSubject(s.map.cluster, to), encodeOperationBatch(batch), { replyTo });
   };
   return { send, results };
 }
@@ -86,6 +88,41 @@ for (const [state, gapMs] of [
           [1, okCode],
         ],
       );
+    }),
+  );
+}
+
+const refusals = (results: OperationResult[]) =>
+  results.splice(0).map(({ code, maybeHappened }) => [code, maybeHappened]);
+
+for (const [what, identity] of [
+  ['sequence', { sequence: 1 }],
+  ['request id', { sequence: 1, clientId: Buffer.from('request1') }],
+] as const) {
+  test(
+    `no replica refuses a ${what} as not done while another attempt is in its log, or was applied`,
+    scenario({ level: newestFeatureLevel, limits: { maxInflightOperations: 1 } }, async (t, s) => {
+      const leader = s.leader();
+      const { send, results } = bareConnection(s, leader.id);
+      const follower = s.nodes.find((node) => node !== leader)?.id;
+      const stall = () => s.traffic.lose(({ to, lane }) => to === leader.id && lane === 'raft');
+      const attempt = async (...args: Parameters<typeof send>) => {
+        send(...args);
+        await s.run(30);
+        return refusals(results);
+      };
+      let resume = stall();
+      await attempt(1, identity);
+      t.deepEqual(await attempt(2, identity), [[codeNumber('BUSY'), true]]);
+      t.deepEqual(await attempt(3, identity, follower), [[codeNumber('NOT_LEADER'), true]]);
+      t.deepEqual(await attempt(4, { ...identity, sequence: 2 }), [[codeNumber('BUSY'), false]]);
+      resume();
+      await s.run(engineDelayMs);
+      t.deepEqual(refusals(results), [[okCode, false]]);
+      resume = stall();
+      await attempt(5);
+      t.deepEqual(await attempt(6, identity), [[codeNumber('BUSY'), true]]);
+      resume();
     }),
   );
 }

@@ -45,3 +45,26 @@ test('each client has one session in an entry, with its highest ackedBelow; each
   });
   fc.assert(property, { numRuns: 200 });
 });
+
+test("an entry is cut before a key's batch, and a batch is cut only if it alone exceeds an entry", (t) => {
+  const builder = new CommandBuilder(3500);
+  const add = (callSequence: number, predecessor: number): boolean => {
+    const operation = putOperation({ callSequence, predecessor, value: Buffer.alloc(1000), ttlMs: 50 });
+    const session = { clientId: `client-${callSequence}`, ackedBelow: 1 };
+    return builder.add({ operation, replyTo: 'inbox', takenAt: 0, steps: undefined }, session, callSequence, 0);
+  };
+  t.deepEqual(
+    [add(1, 0), add(2, 0), add(3, 2), add(4, 3), add(5, 4), add(6, 5)],
+    [true, true, true, true, false, false],
+  );
+  builder.restamp(100);
+  const entries = builder
+    .take()
+    .map(({ batch: { commands, sessions }, operations }) =>
+      commands.map(
+        ({ session, expiresAtMs }, at) =>
+          `${operations[at]?.operation.callSequence} ${sessions[session - 1]?.clientId} ${expiresAtMs}`,
+      ),
+    );
+  t.deepEqual(entries, [['1 client-1 150'], ['2 client-2 150', '3 client-3 150', '4 client-4 150']]);
+});

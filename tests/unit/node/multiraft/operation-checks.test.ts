@@ -23,6 +23,7 @@ import {
   nodeSubject,
   type Operation,
   OperationKind,
+  OrderRefusal,
 } from '../../../../src/protocol/wire/index.js';
 import type { StateMachine } from '../../../../src/storage/state-machine/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
@@ -30,6 +31,7 @@ import { putOperation } from '../../../support/put-operation.js';
 import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';
 
 type Circumstances = {
+  readonly featureLevel?: number;
   readonly whileFull?: Group['whileFull'];
   readonly fullSinceMs?: number;
   readonly notAfterMs?: number;
@@ -40,7 +42,13 @@ type Circumstances = {
 /** The code of the response to the operation, or what reached the shards. */
 async function outcomeOf(
   fields: object,
-  { whileFull = 'taken', fullSinceMs, notAfterMs = 0, merging }: Circumstances = {},
+  {
+    whileFull = 'taken',
+    fullSinceMs,
+    notAfterMs = 0,
+    merging,
+    featureLevel = levelFor('oldValues'),
+  }: Circumstances = {},
 ): Promise<number | 'accepted'> {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
@@ -70,7 +78,7 @@ async function outcomeOf(
       shardAt: () => 1,
       hasNode: () => true,
       isFounded: true,
-      featureLevel: levelFor('oldValues'),
+      featureLevel,
     },
     wal: { fullSinceMs },
     leaderless: () => ({
@@ -154,4 +162,31 @@ test('a leaderless write that arrives after its deadline is refused, and may be 
   t.is(await outcomeOf({}, leaderless), 'accepted', 'nobody said when');
   t.is(await outcomeOf({ kind: OperationKind.Get }, { ...leaderless, notAfterMs: now - 1 }), 'accepted');
   t.is(await outcomeOf({}, { notAfterMs: now - 1 }), 'accepted', 'where a leader knows it again it may come late');
+});
+
+const ordering = { featureLevel: levelFor('callOrder') };
+const keyFence = { kind: OperationKind.FenceKey, callSequence: 2 };
+
+test('an invalid call order is refused, and a valid one waits for its feature level', async (t) => {
+  const invalid = [
+    { callSequence: 2 ** 48 },
+    { callSequence: 1, writer: 2 ** 48 },
+    { callSequence: 1, predecessor: 1 },
+    { callSequence: 1, sequence: 0 },
+    { predecessor: 1 },
+    { kind: OperationKind.LoggedGet },
+    { kind: OperationKind.Get, callSequence: 2, predecessor: 1 },
+    { ...keyFence, predecessor: 1 },
+  ];
+  for (const fields of invalid)
+    t.is(await outcomeOf(fields, ordering), codeNumber('BAD_REQUEST'), JSON.stringify(fields));
+  t.is(await outcomeOf(keyFence, { ...ordering, merging: {} }), codeNumber('BAD_REQUEST'));
+  t.is(await outcomeOf(keyFence), codeNumber('BUSY'));
+  t.is(await outcomeOf({ callSequence: 1 }, { merging: {} }), 'accepted');
+});
+
+test('a full disk takes a key fence, and has a logged read sent alone', async (t) => {
+  const full = { ...ordering, whileFull: 'refused' } as const;
+  t.is(await outcomeOf(keyFence, full), 'accepted');
+  t.is(await outcomeOf({ kind: OperationKind.LoggedGet, callSequence: 1 }, full), OrderRefusal.ReadTooLarge);
 });

@@ -22,6 +22,26 @@ async function importRefused(p: Probe, line: string, message: RegExp): Promise<v
 }
 
 export const featureCases: LimitCases = {
+  'key fences in a shard': {
+    file: 'tests/unit/storage/state-machine/call-order.test.ts',
+    title: 'beyond the limit the oldest fence is evicted',
+  },
+  'age of a key fence': {
+    file: 'tests/unit/storage/state-machine/call-order.test.ts',
+    title: 'a fence expires by session time',
+  },
+  "a key's batch": {
+    file: 'tests/unit/node/multiraft/command-builder.test.ts',
+    title: 'a batch is cut only if it alone exceeds an entry',
+  },
+  'values that the logged reads of one entry return': {
+    file: 'tests/unit/storage/state-machine/call-order.test.ts',
+    title: 'the reads of one entry return a bounded number of bytes',
+  },
+  'value of a logged read without a request id': {
+    file: 'tests/simulation/logged-order.test.ts',
+    title: 'a batch stops behind an operation that is refused',
+  },
   'removals that a shard remembers': {
     file: 'tests/unit/storage/state-machine/removal-limits.test.ts',
     title: 'removal records stay within their count',

@@ -1,24 +1,24 @@
 /**
- * Automatic batching. While many calls are in flight, those that start on one bucket in one event loop turn share a
- * streamed batch (src/node/api/streamed-batch.ts). A message costs NATS, TLS and the node several times more than an
- * operation in it.
+ * Lets calls on different keys of one bucket share a `batch` request, if they are due in one turn of the event loop: the
+ * calls of a bulk call always, and single calls while many are in flight. A message costs NATS, TLS and the node several
+ * times more than an operation in it.
  *
  * Invariants:
- * 1. Only the first attempt of a call is batched. Each call keeps its own deadline, retries and outcome.
- * 2. A bucket's calls are batched only after an empty batch has shown that NATS permits the subject, a node streams its
- *    results, and a second response reaches this client.
- * 3. A write is sent again alone only if it is idempotent, or its batch is known not to have been executed.
+ * 1. Each call keeps its own deadline, retries and outcome.
+ * 2. Single calls share only streamed batches (src/node/api/streamed-batch.ts), in which a slow key delays no other.
+ * 3. Batches are streamed only after an empty one has shown that NATS permits the subject, a node streams its results,
+ *    and a second response reaches this client.
  */
-import { type Clock, isRingraftError, type RingraftError } from '../../base/index.js';
+import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
-import { streamIn } from '../../protocol/transport/index.js';
-import { encodePublicRequest, type PublicKeyAnswer, streamedHeader } from '../../protocol/wire/index.js';
-import type { BatchableCall } from './api-call.js';
-import { batchSubject } from './batch-call.js';
-import { protobufHeaders } from './key-call.js';
-import { type PendingRequest, RequestState } from './pending-request.js';
-import { decodeAnswer, errorOf } from './responses.js';
-import { nodeTimeMs } from './times.js';
+import { encodePublicRequest, streamedHeader } from '../../protocol/wire/index.js';
+import type { Attempt, AttemptHandler } from './attempt.js';
+import { BatchContents, batchResponseIn, operationsOf, takeResult } from './batch-message.js';
+import type { Exchange } from './exchange.js';
+import { protobufHeaders } from './form-call.js';
+import type { Place } from './key-call.js';
+import { type Carrier, type PendingKeyRequest, RequestState } from './pending-request.js';
+import { senseless } from './responses.js';
 
 /** With fewer calls in flight, each is sent at once in a message of its own. */
 const manyInFlight = 8;
@@ -26,259 +26,159 @@ const manyInFlight = 8;
 const callsBeforeProbe = 16;
 /** An empty batch without both responses is repeated after this time, since a node of release 0.2 may have answered. */
 const probeIntervalMs = 60_000;
-/** After a value did not fit into a batch, the bucket's reads are sent alone for this long. */
+/** After a value did not fit into a batch, the bucket's reads are not streamed for this long. */
 const largeValuesMs = 10_000;
+/** The limits for single calls. A larger request gains nothing from sharing a message. */
 const maxCalls = 128;
 const maxBytes = 32 * 1024;
-/** Callers may pass any number of bucket names. */
-const maxBuckets = 1000;
-const headers = { ...protobufHeaders, [streamedHeader]: 'true' };
+const maxCallBytes = 4096;
+const bulkTimeoutFactor = 4;
+const streamedHeaders = { ...protobufHeaders, [streamedHeader]: 'true' };
 
-type BucketState = {
-  readonly name: string;
-  readonly subject: string;
-  isProven: boolean;
-  calls: number;
-  probeDueMs: number;
-  readsAloneUntilMs: number;
-  gathering: Batch | undefined;
-};
+export type AutoBatcherDeps = { readonly bus: Bus; readonly clock: Clock; readonly exchange: Exchange };
 
-export type Batch = {
-  readonly bucket: BucketState;
-  /** The calls by position. A call is removed when its result arrives. */
-  readonly calls: (PendingRequest | undefined)[];
-  /** The encoded operations. Concatenated protobuf messages decode as one. */
-  readonly pieces: Buffer[];
-  bytes: number;
-  /** Its position among all messages sent, which is also the last token of its reply subject. */
-  order: number;
-  /** Whether a response has announced a further one. */
-  isStreamed: boolean;
-  isDenied: boolean;
-};
+export class AutoBatcher implements Carrier, AttemptHandler {
+  private readonly subject: string;
+  private isProven = false;
+  private calls = 0;
+  private probeDueMs = Number.NEGATIVE_INFINITY;
+  /** The empty batch whose first response has announced a second. */
+  private streamingProbe: Attempt | undefined;
+  private largeValuesUntilMs = Number.NEGATIVE_INFINITY;
+  /** The batches to send at the end of this turn, by their bulk call. */
+  private due = new Map<object | undefined, BatchContents[]>();
 
-/** The batcher's interface to `Exchange`. */
-export type AutoBatcherParts = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly prefix: string;
-  /** Responses go to `<replyRoot><order of the batch>`. */
-  readonly replyRoot: string;
-  readonly nextOrder: () => number;
-  readonly sendAlone: (pending: PendingRequest) => void;
-  readonly onSent: (pending: PendingRequest, nowMs: number) => void;
-  readonly onResult: (pending: PendingRequest, result: PublicKeyAnswer) => void;
-  readonly onRefusal: (pending: PendingRequest, error: RingraftError) => void;
-};
+  constructor(
+    private readonly deps: AutoBatcherDeps,
+    readonly place: Place,
+  ) {
+    this.subject = `${place.prefix}.batch.${place.bucket}`;
+  }
 
-const emptyBatch = (bucket: BucketState): Batch => ({
-  ...{ bucket, calls: [], pieces: [] },
-  ...{ bytes: 0, order: 0, isStreamed: false, isDenied: false },
-});
+  take(pending: PendingKeyRequest, nowMs: number): void {
+    if (this.mayBatch(pending, nowMs)) this.gather(pending);
+    else this.deps.exchange.sendAlone(pending, nowMs);
+  }
 
-/** Whether the batch is still the call's latest attempt. */
-const isAwaited = (pending: PendingRequest | undefined): pending is PendingRequest =>
-  pending?.state === RequestState.Sent && pending.isBatched;
-
-export class AutoBatcher {
-  private readonly buckets = new Map<string, BucketState>();
-  /** The batches to send at the end of this turn. */
-  private due: Batch[] = [];
-  /** The batches that lack their last response, by order. */
-  private readonly sent = new Map<number, Batch>();
-
-  constructor(private readonly parts: AutoBatcherParts) {}
-
-  /** Takes the first attempt of a call, or returns false if it must be sent alone. */
-  takes(pending: PendingRequest, inFlight: number, nowMs: number): boolean {
-    const call = inFlight < manyInFlight ? undefined : pending.apiCall.batchable;
-    if (call === undefined) return false;
-    const bucket = this.stateOf(call.bucket);
-    if (!bucket.isProven) {
-      if (++bucket.calls >= callsBeforeProbe && nowMs >= bucket.probeDueMs) this.probe(bucket, nowMs);
-      return false;
+  private mayBatch(pending: PendingKeyRequest, nowMs: number): boolean {
+    const { apiCall, call, subject, traceparent, overflows } = pending;
+    const { forms, bucket } = this.place;
+    const isBulk = call.bulk !== undefined;
+    if (!isBulk) {
+      if (this.deps.exchange.size < manyInFlight || subject !== '' || traceparent !== undefined) return false;
+      if (!apiCall.hasSmallResult || apiCall.bytes > maxCallBytes) return false;
     }
-    if (!pending.apiCall.isWrite && nowMs < bucket.readsAloneUntilMs) return false;
-    this.gather(bucket, pending, call, nowMs);
-    return true;
-  }
-
-  private stateOf(name: string): BucketState {
-    let bucket = this.buckets.get(name);
-    if (bucket !== undefined) return bucket;
-    if (this.buckets.size >= maxBuckets) this.buckets.clear();
-    const subject = batchSubject({ prefix: this.parts.prefix, bucket: name });
-    bucket = {
-      ...{ name, subject, isProven: false, calls: 0, gathering: undefined },
-      ...{ probeDueMs: Number.NEGATIVE_INFINITY, readsAloneUntilMs: Number.NEGATIVE_INFINITY },
-    };
-    this.buckets.set(name, bucket);
-    return bucket;
-  }
-
-  private probe(bucket: BucketState, nowMs: number): void {
-    bucket.probeDueMs = nowMs + probeIntervalMs;
-    this.publish(emptyBatch(bucket));
-  }
-
-  private gather(bucket: BucketState, pending: PendingRequest, call: BatchableCall<unknown>, nowMs: number): void {
-    const { bus, clock } = this.parts;
-    // Encoded at once, as a call that is sent alone is.
-    const piece = encodePublicRequest('KvBatchRequest', {
-      ops: [call.operation(nodeTimeMs(pending.deadlineMs - nowMs))],
-    });
-    let batch = bucket.gathering;
-    const capacityBytes = Math.min(maxBytes, bus.maxPayloadBytes / 2);
-    if (batch === undefined || batch.calls.length === maxCalls || batch.bytes + piece.length > capacityBytes) {
-      batch = emptyBatch(bucket);
-      bucket.gathering = batch;
-      if (this.due.push(batch) === 1) clock.defer(this.flush);
+    if (call.isUrgent || forms.isLimited(bucket) || forms.isRefused(this.subject)) return false;
+    if (!this.isProven && ++this.calls >= callsBeforeProbe && nowMs >= this.probeDueMs) {
+      this.probeDueMs = nowMs + probeIntervalMs;
+      this.publish([], true, nowMs);
     }
-    batch.calls.push(pending);
-    batch.pieces.push(piece);
-    batch.bytes += piece.length;
-    pending.state = RequestState.Gathered;
-    pending.isBatched = true;
+    return isBulk ? overflows < (apiCall.isWrite ? 1 : 2) : this.mayStream(pending, nowMs);
+  }
+
+  private mayStream({ apiCall }: PendingKeyRequest, nowMs: number): boolean {
+    return this.isProven && apiCall.hasSmallResult && (apiCall.isWrite || nowMs >= this.largeValuesUntilMs);
+  }
+
+  private gather(pending: PendingKeyRequest): void {
+    const { bus, clock } = this.deps;
+    const { bulk, timeoutMs } = pending.call;
+    let batches = this.due.get(bulk);
+    if (batches === undefined) {
+      batches = [];
+      if (this.due.set(bulk, batches).size === 1) clock.defer(this.flush);
+    }
+    // In a batch with one response, a call must not wait for another with a longer timeout.
+    const last = bulk ? batches.findLast(({ requests }) => requests[0]?.timeoutMs === timeoutMs) : batches.at(-1);
+    if (last?.add(pending)) return;
+    const batch = bulk
+      ? new BatchContents(bus.maxPayloadBytes)
+      : new BatchContents(bus.maxPayloadBytes, maxCalls, maxBytes);
+    batch.add(pending);
+    batches.push(batch);
   }
 
   private readonly flush = (): void => {
-    const { bus, clock, onSent, sendAlone } = this.parts;
+    const { clock, exchange } = this.deps;
     const { due } = this;
-    this.due = [];
+    this.due = new Map();
     const nowMs = clock.nowMs();
-    for (const batch of due) {
-      const { bucket, calls } = batch;
-      if (bucket.gathering === batch) bucket.gathering = undefined;
-      // A call that has timed out or was closed meanwhile was reported as not having happened, and must not be sent.
-      const left = (calls as PendingRequest[]).filter(({ state }) => state === RequestState.Gathered);
-      const isSent =
-        left.length === calls.length && bucket.isProven && bus.isConnected('client') && this.publish(batch);
-      for (const pending of left) {
-        if (isSent) {
-          pending.subject = bucket.subject;
-          pending.order = batch.order;
-          onSent(pending, nowMs);
-        } else sendAlone(pending);
+    for (const [bulk, batches] of due) {
+      for (const batch of batches) {
+        // A call that has ended meanwhile was reported as not having happened.
+        const requests = batch.requests.filter(({ state }) => state === RequestState.Gathered);
+        const isStreamed = requests.every((pending) => this.mayStream(pending, nowMs));
+        if (requests.length > 1 && (isStreamed || bulk) && this.publish(requests, isStreamed, nowMs)) continue;
+        for (const pending of requests) exchange.sendAlone(pending, nowMs);
       }
     }
   };
 
   /** Returns false if the bus refused the message. */
-  private publish(batch: Batch): boolean {
-    const { bus, replyRoot, nextOrder } = this.parts;
-    batch.order = nextOrder();
+  private publish(requests: readonly PendingKeyRequest[], isStreamed: boolean, nowMs: number): boolean {
+    const payload = encodePublicRequest('KvBatchRequest', { ops: operationsOf(requests, nowMs) });
+    const message = { subject: this.subject, payload, headers: isStreamed ? streamedHeaders : protobufHeaders };
     try {
-      const payload = Buffer.concat(batch.pieces.splice(0));
-      bus.publish('client', batch.bucket.subject, payload, { replyTo: `${replyRoot}${batch.order}`, headers });
+      this.deps.exchange.publish(message, requests, this, requests[0]?.call.bulk ? bulkTimeoutFactor : 1, nowMs);
+      return true;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       return false;
     }
-    this.sent.set(batch.order, batch);
-    return true;
   }
 
-  receive(order: number, message: BusMessage): void {
-    const batch = this.sent.get(order);
-    if (batch === undefined) return;
-    if (message.noResponders) {
-      batch.bucket.isProven = false;
-      this.end(batch);
+  onResponse(attempt: Attempt, message: BusMessage): boolean {
+    const { clock, exchange } = this.deps;
+    const { requests } = attempt;
+    const response = batchResponseIn(message, this.subject, this.place.bucket);
+    if (response instanceof RingraftError) return this.refuseAll(attempt, response);
+    const { positions, more } = response;
+    const results = response.results ?? [];
+    if (requests.length === 0) {
+      this.isProven = this.streamingProbe === attempt;
+      this.streamingProbe = more ? attempt : undefined;
+    } else if (!positions?.length) {
+      if (results.length !== requests.length) {
+        const why = `${results.length} results for ${requests.length} operations`;
+        return this.refuseAll(attempt, senseless(this.subject, why, true));
+      }
+      // A node of release 0.2 sends all results in one response, so a slow key delays them all.
+      if (requests[0]?.call?.bulk === undefined) this.stopStreaming(clock.nowMs() + probeIntervalMs);
+    }
+    if (results.some(({ error }) => !error)) exchange.noteDelay(attempt);
+    results.forEach((result, index) => {
+      if (result.error?.code === 'TOO_LARGE') this.largeValuesUntilMs = clock.nowMs() + largeValuesMs;
+      takeResult(exchange, attempt, positions?.[index] ?? index, result);
+    });
+    return more === true;
+  }
+
+  onUndelivered(attempt: Attempt, error: RingraftError): void {
+    this.stopStreaming(this.probeDueMs);
+    if (error.code !== 'DENIED') {
+      this.refuseAll(attempt, error);
       return;
     }
-    const stream = message.headers === undefined ? streamIn(message.payload) : undefined;
-    if (stream !== undefined) {
-      // A JetStream stream captured the request and acknowledged it. Keep waiting for the node's response.
-      for (const pending of batch.calls) if (pending !== undefined) pending.stream = stream;
-      return;
-    }
-    let answer: ReturnType<typeof decodeAnswer<'KvBatchAnswer'>>;
-    try {
-      answer = decodeAnswer('KvBatchAnswer', message, batch.bucket.subject, true);
-    } catch (error) {
-      this.end(batch, error as RingraftError);
-      return;
-    }
-    if (answer.error) {
-      this.end(batch, errorOf(answer.error, batch.bucket.name));
-      return;
-    }
-    const { results, positions, more } = answer;
-    // A node of release 0.2 sends all results in one response, in the order of the request, so a slow key delays them all.
-    if (results?.length && !positions?.length) {
-      batch.bucket.isProven = false;
-      batch.bucket.probeDueMs = this.parts.clock.nowMs() + probeIntervalMs;
-    }
-    results?.forEach((result, at) => void this.takeResult(batch, positions?.[at] ?? at, result));
-    if (more === true) batch.isStreamed = true;
-    else this.finish(batch);
+    const { forms, bucket } = this.place;
+    // Most likely the login is limited to some keys, and each call of a bulk call would be denied in the body form too.
+    if (attempt.requests[0]?.call?.bulk) forms.noteRefusal(bucket, this.subject);
+    else forms.noteRefusedSubject(this.subject);
+    for (const pending of attempt.awaiting) this.deps.exchange.redirect(pending, error);
   }
 
-  private takeResult({ bucket, calls }: Batch, at: number, result: PublicKeyAnswer): void {
-    const { clock, onResult, sendAlone } = this.parts;
-    const pending = calls[at];
-    if (pending === undefined) return;
-    calls[at] = undefined;
-    if (result.error?.code === 'TOO_LARGE' && !pending.apiCall.isWrite) {
-      bucket.readsAloneUntilMs = clock.nowMs() + largeValuesMs;
-      if (isAwaited(pending)) sendAlone(pending);
-    } else if (pending.state !== RequestState.Settled) onResult(pending, result);
-  }
-
-  private finish(batch: Batch): void {
-    const { bucket, calls, isStreamed } = batch;
-    if (calls.length === 0) bucket.isProven = isStreamed;
-    // If an earlier response was lost, its calls time out or are retried, as they would alone.
-    this.sent.delete(batch.order);
-  }
-
-  /** Ends a batch that failed as a whole. Without `error`, it did not reach a node. */
-  private end({ order, calls }: Batch, error?: RingraftError): void {
-    this.sent.delete(order);
-    for (const pending of calls) {
-      if (!isAwaited(pending)) continue;
-      if (error?.happened === 'unknown' && pending.apiCall.isWrite) this.parts.onRefusal(pending, error);
-      else this.parts.sendAlone(pending);
+  /** A single call is sent again alone, which may succeed where the batch has failed. */
+  private refuseAll(attempt: Attempt, error: RingraftError): false {
+    const { exchange } = this.deps;
+    for (const pending of attempt.awaiting) {
+      if (pending.call?.bulk === undefined) exchange.redirect(pending, error);
+      else exchange.onRefusal(pending, attempt, error);
     }
+    return false;
   }
 
-  /** The last batch to a matching subject that may have been denied. */
-  latestTo(matches: (subject: string) => boolean): Batch | undefined {
-    return [...this.sent.values()].findLast(
-      ({ bucket, isStreamed, isDenied }) => !isStreamed && !isDenied && matches(bucket.subject),
-    );
-  }
-
-  /**
-   * NATS denied a message to the batch's subject, so the bucket's calls are sent alone until the client reconnects. The
-   * denial does not say which message it means. A call that is not idempotent therefore keeps waiting for its result.
-   */
-  onDenied(batch: Batch): void {
-    const { bucket, calls, order } = batch;
-    batch.isDenied = true;
-    bucket.isProven = false;
-    bucket.probeDueMs = Number.POSITIVE_INFINITY;
-    if (calls.length === 0) this.sent.delete(order);
-    for (const pending of calls) {
-      if (!isAwaited(pending) || !pending.apiCall.isRepeatable) continue;
-      pending.isUncertain = true;
-      this.parts.sendAlone(pending);
-    }
-  }
-
-  /** Drops the batches whose responses are lost. Called periodically. */
-  sweep(nowMs: number): void {
-    for (const [order, { bucket, calls }] of this.sent) {
-      const isOpen = (pending: PendingRequest | undefined): boolean =>
-        pending !== undefined && pending.state !== RequestState.Settled;
-      if (calls.length === 0 ? nowMs >= bucket.probeDueMs : !calls.some(isOpen)) this.sent.delete(order);
-    }
-  }
-
-  /** Called after a reconnect, which may be to another server and with other permissions. */
-  forget(): void {
-    for (const bucket of this.buckets.values()) bucket.isProven = false;
-    this.buckets.clear();
+  /** Also called after a reconnect, which may be to another server and with other permissions. */
+  stopStreaming(probeDueMs = Number.NEGATIVE_INFINITY): void {
+    this.isProven = false;
+    this.probeDueMs = probeDueMs;
   }
 }

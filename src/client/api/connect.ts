@@ -11,8 +11,6 @@ import {
 import { type Bus, natsOptionNames } from '../../protocol/transport/index.js';
 import { connectKinds, defaultTimeoutMs, type KeyClient } from '../core/index.js';
 import { RequestsClient } from './client.js';
-import { Exchange } from './exchange.js';
-import { RequestForms } from './request-forms.js';
 import type { RequestsOptions } from './types.js';
 
 /** A client on a network gains nothing from more. */
@@ -40,22 +38,13 @@ export function connectRequests(bus: Bus, options: RequestsOptions): KeyClient {
   const wrong = wrongOption(options, requestsOptions);
   if (wrong !== undefined) throw wrong;
   if (options.prefix === undefined) throw new RingraftError('BAD_REQUEST', 'the option prefix is missing');
-  const forms = new RequestForms();
-  const exchange = new Exchange({
+  return new RequestsClient({
     bus,
     prefix: options.prefix,
     clock: options.clock ?? systemClock,
     random: options.random ?? systemRandom,
     maxInFlight: options.maxInFlight ?? defaultMaxInFlight,
-    onConnected: () => forms.forget(),
     traceparent: options.traceparent,
-  });
-  return new RequestsClient({
-    clock: options.clock ?? systemClock,
-    bus,
-    exchange,
-    forms,
-    prefix: options.prefix,
     timeoutMs: options.timeoutMs ?? defaultTimeoutMs,
     ownsBus: options.ownsBus ?? false,
   });

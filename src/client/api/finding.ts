@@ -12,7 +12,8 @@ import {
 import { type FindOptions, type FoundItem, findOptions, type Key, scanLimit, toScanItem } from '../core/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
 import type { Exchange } from './exchange.js';
-import { isProtobuf, type Place, protobufHeaders } from './key-call.js';
+import { isProtobuf, protobufHeaders } from './form-call.js';
+import type { Place } from './key-call.js';
 import { FormChoice } from './request-forms.js';
 import { decodeAnswer, errorIn, errorOf } from './responses.js';
 import { type Page, readPage, withPrefixAdvice } from './scan-call.js';

@@ -1,103 +1,124 @@
 /** The state of one NATS API request from call to outcome. */
-import { RingraftError } from '../../base/index.js';
-import type { BusMessage } from '../../protocol/transport/index.js';
-import type { PublicKeyAnswer } from '../../protocol/wire/index.js';
-import type { ApiCall, BatchableCall, Outgoing } from './api-call.js';
+import { type Happened, RingraftError } from '../../base/index.js';
+import { streamWords } from '../../protocol/transport/index.js';
+import type { Call, Cancellable, KeyCall } from '../core/index.js';
+import type { ApiCall } from './api-call.js';
+import type { KeyApiCall } from './key-call.js';
 
 export const RequestState = {
-  /** Waits in the client for admission, a connection, or the result of a ping of all nodes (`ReachabilityProbe`). */
+  /** Waits for a connection, a roll call (`ReachabilityProbe`), the attribution of a denial, or its `RequestWindow`. */
   Waiting: 0,
   /** An attempt is outstanding. */
   Sent: 1,
   /** The last attempt was refused; the request is resent at `dueMs`. */
   BackingOff: 2,
-  /** Waits for the end of the turn, to be sent in a batch. */
+  /** Its `Carrier` has it, and will send it. */
   Gathered: 3,
   Settled: 4,
 } as const;
 export type RequestState = (typeof RequestState)[keyof typeof RequestState];
 
-/** An attempt that is addressed to one node. Copies are sent until that node confirms one with a receipt. */
-export type NamedAttempt = { readonly message: Outgoing; readonly pass: string; copies: number; copyDueMs: number };
+export type Outcome<T> = { succeed(result: T): void; fail(error: Error): void };
 
-export abstract class PendingRequest {
+/** Decides when, and in which message, a request is sent. A request without a carrier is sent alone. */
+export type Carrier = {
+  /** Called whenever the request is due for an attempt. */
+  take(pending: PendingRequest, nowMs: number): void;
+  onSettled?(pending: PendingRequest): void;
+  /** Whether it holds requests back until those that it has sent are settled. */
+  readonly isBlocked?: boolean;
+};
+
+/** Limits the requests of one kind in flight. */
+export type RequestWindow = {
+  /** After returning false, the window passes the request to `Exchange.send` again when its turn comes. */
+  admits(pending: PendingRequest, nowMs: number): boolean;
+  /** Called when the request is settled or has stalled. It may not have been admitted. */
+  release(pending: PendingRequest): void;
+};
+
+export class PendingRequest implements Cancellable {
   state: RequestState = RequestState.Waiting;
   /** Position in the list of live requests. */
   slot = -1;
-  /** The last token of the reply subject. */
-  number = 0;
   /** When the next attempt is due; Infinity if none is scheduled. */
   dueMs = Number.POSITIVE_INFINITY;
-  /** When the last attempt was sent. */
-  sentMs = 0;
-  /** The subject of the last attempt. `order` is that attempt's position among all messages sent. */
+  /** The number of the last attempt while that lacks a response, and otherwise 0. */
+  awaited = 0;
+  /** Attempts with a lower number carried another request (`ApiCall.needsFollowUp`). */
+  firstValid = 0;
+  /** The subject of the last attempt; empty before the first. */
   subject = '';
-  order = 0;
-  /** Whether the last attempt is part of a batch. */
-  isBatched = false;
-  /** Set while the last attempt is addressed to one node and that node has not confirmed its receipt. */
-  named: NamedAttempt | undefined = undefined;
-  /** Several copies of an attempt were sent, so "no responders" for one of them proves nothing. */
-  hasCopies = false;
+  carrier: Carrier | undefined = undefined;
+  window: RequestWindow | undefined = undefined;
+  /** Also false for a read that was sent in one batch with a later write, which a repetition might see. */
+  isRepeatable: boolean;
   silences = 0;
   backOffs = 0;
+  /** How often its result did not fit into the response to a batch. */
+  overflows = 0;
   /** Whether an attempt may have been executed, or may yet be, without the client knowing. */
   isUncertain = false;
+  /** Whether a node has executed it: it has succeeded, or its condition has failed. */
+  isDecided = false;
   /** Why the last answered attempt failed. */
   refusal: RingraftError | undefined = undefined;
   /** The JetStream stream that captured the request and acknowledged it, if any. */
   stream: string | undefined = undefined;
-  /** The caller's W3C trace context. */
-  traceparent: string | undefined = undefined;
+  readonly timeoutMs: number;
+  deadlineMs: number;
+  readonly traceparent: string | undefined;
 
   constructor(
+    private readonly owner: { settle(pending: PendingRequest): void },
     readonly apiCall: ApiCall<unknown>,
-    readonly timeoutMs: number,
-    readonly deadlineMs: number,
-  ) {}
-
-  /** Resolves the request with a response. Throws if the response is an error. */
-  abstract succeed(answer: BusMessage): void;
-  /** Like `succeed`, with its result in a batch. */
-  abstract succeedInBatch(result: PublicKeyAnswer): void;
-  abstract fail(error: Error): void;
-
-  get mayHaveHappened(): boolean {
-    return this.apiCall.isWrite && (this.isUncertain || this.state === RequestState.Sent);
-  }
-
-  /**
-   * Turns the last attempt's error into that of the request: `happened` is unknown if an earlier attempt may have taken
-   * effect.
-   */
-  asOutcome(error: RingraftError): RingraftError {
-    const isSettled = !this.isUncertain || !this.apiCall.isWrite || error.code === 'CONFLICT';
-    if (isSettled || error.happened === 'unknown') return error;
-    const { code, message, fields } = error;
-    return new RingraftError(code, message, { happened: 'unknown', fields, cause: error });
-  }
-}
-
-export class PendingAnswer<T> extends PendingRequest {
-  constructor(
-    private readonly asked: ApiCall<T>,
-    timeoutMs: number,
-    deadlineMs: number,
-    private readonly resolve: (answer: T | Promise<T>) => void,
-    private readonly reject: (error: Error) => void,
+    readonly outcome: Outcome<unknown>,
+    limits: Pick<Call, 'timeoutMs' | 'deadlineMs' | 'traceparent'>,
+    /** Absent for a range read, which has no place in the order of calls. */
+    readonly call: Call | undefined,
   ) {
-    super(asked, timeoutMs, deadlineMs);
+    this.isRepeatable = apiCall.isRepeatable;
+    this.timeoutMs = limits.timeoutMs;
+    this.deadlineMs = limits.deadlineMs;
+    this.traceparent = limits.traceparent;
   }
 
-  succeed(answer: BusMessage): void {
-    this.resolve(this.asked.read(answer, this.isUncertain));
+  get isSettled(): boolean {
+    return this.state === RequestState.Settled;
   }
 
-  succeedInBatch(result: PublicKeyAnswer): void {
-    this.resolve((this.asked as ApiCall<T> & BatchableCall<T>).readResult(result));
+  get happened(): Happened {
+    return this.apiCall.isWrite && (this.isUncertain || this.awaited !== 0) ? 'unknown' : 'no';
   }
 
-  fail(error: Error): void {
-    this.reject(error);
+  cancel(): Happened {
+    if (!this.isSettled) this.owner.settle(this);
+    return this.happened;
+  }
+
+  /** Turns the last attempt's error into that of the request, which is unknown if another attempt may take effect. */
+  asOutcome(error: RingraftError): RingraftError {
+    // A CONFLICT is certain to be the outcome that the shard has recorded.
+    const happened = error.code === 'CONFLICT' ? error.happened : this.happened;
+    if (happened === error.happened) return error;
+    const { code, message, fields } = error;
+    return new RingraftError(code, message, { happened, fields, cause: error });
+  }
+
+  timeoutError(isConnected: boolean): RingraftError {
+    const { timeoutMs, subject, refusal, stream, happened } = this;
+    if (this.awaited !== 0 || this.isUncertain) {
+      const also = stream === undefined ? '' : streamWords(stream, subject);
+      return new RingraftError('TIMEOUT', `no answer on ${subject} within ${Math.round(timeoutMs)} ms${also}`, {
+        happened,
+        fields: stream === undefined ? { subject } : { subject, stream },
+      });
+    }
+    if (refusal !== undefined) return refusal;
+    return isConnected
+      ? new RingraftError('TIMEOUT', `the request never left this client; gave up after ${timeoutMs} ms`)
+      : new RingraftError('UNREACHABLE', `not connected to NATS for ${timeoutMs} ms`);
   }
 }
+
+export type PendingKeyRequest = PendingRequest & { readonly apiCall: KeyApiCall; readonly call: KeyCall };

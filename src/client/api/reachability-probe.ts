@@ -49,7 +49,11 @@ export class ReachabilityProbe {
    * node.
    */
   copyIntervalMs = minCopyIntervalMs;
-  private readonly responders = new Set<unknown>();
+  /** The pass of each node that has responded to the last roll call, by the node's id. */
+  private readonly responders = new Map<unknown, string | undefined>();
+  private nodes = 0;
+  /** The last roll call to which only some nodes responded in time. */
+  private incomplete: { readonly calledMs: number; readonly processes: readonly unknown[] } | undefined;
   private number = 0;
   private calledMs = Number.NEGATIVE_INFINITY;
   private heardMs = Number.NEGATIVE_INFINITY;
@@ -86,6 +90,7 @@ export class ReachabilityProbe {
   call(nowMs: number): void {
     const { bus, replyRoot } = this.parts;
     if (this.isDenied || nowMs - this.calledMs < responseTimeoutMs || !bus.isConnected('client')) return;
+    this.conclude(nowMs);
     // A repeated roll call keeps its number, so that late responses count.
     if (this.awaitedSinceMs === undefined) this.number++;
     this.awaitedSinceMs ??= nowMs;
@@ -119,10 +124,25 @@ export class ReachabilityProbe {
       this.pass = offer.pass;
       this.copyIntervalMs = Math.max(minCopyIntervalMs, 2 * (this.parts.clock.nowMs() - this.calledMs));
     }
-    const isComplete = this.responders.add(id).size >= offer.nodes;
+    this.nodes = offer.nodes;
+    const isComplete = this.responders.set(id, offer.pass).size >= offer.nodes;
     if (isComplete) this.pass = undefined;
     this.isWithoutPass = !isComplete && this.pass === undefined;
     this.release();
+  }
+
+  /** Whether the node that issued `pass`, or any node if there is none, has missed a roll call since `sinceMs`. */
+  hasMissed(pass: string | undefined, sinceMs: number, nowMs: number): boolean {
+    this.conclude(nowMs);
+    const incomplete = this.incomplete;
+    if (incomplete === undefined || incomplete.calledMs < sinceMs) return false;
+    return pass === undefined || !incomplete.processes.includes(processOf(pass));
+  }
+
+  private conclude(nowMs: number): void {
+    const { responders, calledMs } = this;
+    if (nowMs - calledMs < responseTimeoutMs || responders.size === 0 || responders.size >= this.nodes) return;
+    this.incomplete = { calledMs, processes: [...responders.values()].map(processOf) };
   }
 
   /** Replaces `used` with the newer pass that its node sent when it confirmed the receipt of a request. */
@@ -154,6 +174,9 @@ export class ReachabilityProbe {
     this.parts.onResult();
   }
 }
+
+/** A pass ends in a generation, which changes while its process runs. */
+const processOf = (pass: unknown): string => String(pass).replace(/\d+$/, '');
 
 function parsed(payload: Buffer): Response {
   try {

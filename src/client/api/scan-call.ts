@@ -12,7 +12,8 @@ import {
 } from '../../protocol/wire/index.js';
 import type { ScanBounds } from '../core/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
-import { isProtobuf, type Place, protobufHeaders } from './key-call.js';
+import { isProtobuf, protobufHeaders } from './form-call.js';
+import type { Place } from './key-call.js';
 import { FormChoice } from './request-forms.js';
 import { decodeAnswer, errorIn, errorOf, parseObject, senseless } from './responses.js';
 
@@ -129,7 +130,6 @@ const snapshotFields = (snapshot: PageRequest['snapshot']) =>
 export class SnapshotNoticeCall implements ApiCall<Page> {
   readonly isWrite = false;
   readonly isRepeatable = true;
-  readonly weight = 1;
   readonly timeoutFactor = 1;
   private readonly subject: string;
 

@@ -27,7 +27,8 @@ import {
 } from '../core/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
 import { checkBucketName } from './bucket-name.js';
-import { type Place, protobufHeaders } from './key-call.js';
+import { protobufHeaders } from './form-call.js';
+import type { Place } from './key-call.js';
 import { FormChoice } from './request-forms.js';
 import { decodeAnswer, errorOf, senseless } from './responses.js';
 import { tokensOf } from './scan-call.js';

@@ -18,7 +18,7 @@ import {
   type WatchedVersions,
 } from '../../protocol/wire/index.js';
 import type { Outgoing } from './api-call.js';
-import { isProtobuf, protobufHeaders } from './key-call.js';
+import { isProtobuf, protobufHeaders } from './form-call.js';
 import { FormChoice, type RequestForms } from './request-forms.js';
 import { decodeAnswer, errorIn, errorOf, parseObject, senseless } from './responses.js';
 

@@ -34,7 +34,7 @@ export {
   orderedCalls,
 } from './core-client.js';
 export { KeyCall } from './key-call.js';
-export type { Listed } from './live-list.js';
+export { type Listed, LiveList } from './live-list.js';
 export { type ManyKeys, ManyMethods } from './many-methods.js';
 export { mergingOperation, notOrdered, onlyLeaderless } from './merging.js';
 export { type Method, methods } from './methods.js';

@@ -89,6 +89,8 @@ export type Bus = {
    * The server's maximum message size in bytes, including headers. It may be lower after a reconnect to another server.
    */
   readonly maxPayloadBytes: number;
+  /** Whether other code uses the connection too, so that a denial may be for one of its messages. */
+  readonly isShared?: boolean;
   /** Whether the server has JetStream. */
   readonly keepsStreams?: boolean;
   /** The server's JetStream domain, if it has one. */

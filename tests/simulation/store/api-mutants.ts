@@ -1,6 +1,10 @@
 /** Mutants of the JetStream API and of an application's batching; see `../mutants.ts`. */
+
+import { RingraftError } from '../../../src/base/index.js';
+import { Attempts } from '../../../src/client/api/attempts.js';
 import { AutoBatcher } from '../../../src/client/api/auto-batcher.js';
-import { RequestState } from '../../../src/client/api/pending-request.js';
+import { Exchange } from '../../../src/client/api/exchange.js';
+import type { PendingRequest } from '../../../src/client/api/pending-request.js';
 import { OrderedSource } from '../../../src/node/jetstream-api/consumers/ordered-source.js';
 import { EntrySource } from '../../../src/node/jetstream-api/consumers/source.js';
 import { JetStreamService } from '../../../src/node/jetstream-api/service.js';
@@ -35,19 +39,25 @@ function consumerOmitsRemovals(): void {
 
 /** The client expects the writes of a batch to finish in the order of its calls, and the reads likewise. */
 function batchResultsInCallOrder(): void {
-  const takeResult = AutoBatcher.prototype['takeResult'];
-  AutoBatcher.prototype['takeResult'] = function (this: AutoBatcher, batch, at, result) {
-    const first = batch.calls.findIndex((call) => call?.apiCall.isWrite === batch.calls[at]?.apiCall.isWrite);
-    [batch.calls[first], batch.calls[at]] = [batch.calls[at], batch.calls[first]];
-    takeResult.call(this, batch, at, result);
+  const { onResult } = Exchange.prototype;
+  Exchange.prototype.onResult = function (this: Exchange, pending, attempt, read) {
+    const requests = attempt.requests as PendingRequest[];
+    const first = attempt.awaiting.find(({ apiCall }) => apiCall.isWrite === pending.apiCall.isWrite) ?? pending;
+    const [from, to] = [requests.indexOf(first), requests.indexOf(pending)];
+    [requests[from], requests[to]] = [pending, first];
+    return onResult.call(this, first, attempt, read);
   };
 }
 
 /** The client takes a batch without a response for one that reached no node. */
 function silentBatchSentAgain(): void {
-  AutoBatcher.prototype.sweep = function (this: AutoBatcher) {
-    for (const batch of this['sent'].values())
-      if (batch.calls.some((call) => call?.state === RequestState.Sent)) this['end'](batch);
+  const { sweep } = Attempts.prototype;
+  Attempts.prototype.sweep = function (this: Attempts, nowMs) {
+    for (const attempt of this['open'].all.filter(
+      ({ handler, requests }) => handler instanceof AutoBatcher && requests.length > 0,
+    ))
+      this['onUndelivered'](attempt, new RingraftError('UNREACHABLE', 'no response'));
+    sweep.call(this, nowMs);
   };
 }
 

@@ -6,7 +6,7 @@ import test from '#ava';
 import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import { decodePublicAnswer, streamedHeader } from '../../../../src/protocol/wire/index.js';
-import type { Published } from '../../../support/local-bus.js';
+import type { LocalBus, Published } from '../../../support/local-bus.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 
 const batchSubject = 'kv.batch.default';
@@ -19,7 +19,8 @@ const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
     () => 'done',
     ({ code, happened }: RingraftError) => `${code} ${happened}`,
   );
-const isResponse = ({ subject }: Published): boolean => /\.b\d+$/.test(subject);
+const isResponse = (bus: LocalBus, { subject }: Published): boolean =>
+  bus.published.some((request) => request.subject === batchSubject && request.options.replyTo === subject);
 
 /** A client that has made one burst of calls, in which it has sent its empty batch. */
 async function warmedUp(prepare: (fixture: Awaited<ReturnType<typeof startServiceFixture>>) => void = () => {}) {
@@ -78,7 +79,7 @@ test('the calls of a batch that have their results no longer count in admission 
 
 test('if the response is lost, reads are retried, and writes are not and may have happened', async (t) => {
   const { client, bus, all, values } = await warmedUp();
-  bus.filter = (message) => !isResponse(message);
+  bus.filter = (message) => !isResponse(bus, message);
   const outcomes = await all((key) => outcomeOf(client.incr('default', key)));
   t.deepEqual(new Set(outcomes.slice(sentAlone)), new Set(['TIMEOUT unknown']));
   t.deepEqual(await values(), new Set(['1']));
@@ -107,7 +108,7 @@ test('a denial of another message does not make the client repeat the writes of 
 test('nothing is batched if only one response to a request is delivered, as between accounts', async (t) => {
   const { sentTo, values } = await warmedUp(({ bus }) => {
     bus.filter = (message) =>
-      !isResponse(message) || decodePublicAnswer('KvBatchAnswer', message.payload).more === true;
+      !isResponse(bus, message) || decodePublicAnswer('KvBatchAnswer', message.payload).more === true;
   });
   t.deepEqual(await values(), new Set(['0']));
   t.is(sentTo(batchSubject), 0);
@@ -135,11 +136,11 @@ test('a large value is read again alone, and so are the next reads', async (t) =
   t.is(sentTo(batchSubject), 1);
 });
 
-test('a call that cannot be encoded fails alone', async (t) => {
+test('a call that waits is sent with the options that it was made with', async (t) => {
   const { client, clock, values } = await warmedUp();
   const admitted = Array.from({ length: 256 }, () => client.get('default', 'k0'));
   const options = {};
-  const waiting = t.throwsAsync(client.get('default', 'k0', options));
+  const waiting = client.get('default', 'k0', options);
   Object.assign(options, { field: null });
   await clock.until(Promise.all([...admitted, waiting]));
   t.deepEqual(await values(), new Set(['0']));

@@ -102,9 +102,10 @@ test('without responders a request is retried until one appears or the timeout e
 
 test('after a lost connection reads are retried on the next one, and writes are not', async (t) => {
   const { client, clock, bus, asked } = await withService();
+  await clock.until(client.put('default', 'k', 'v'));
   bus.filter = (message) => !isAnswer(message);
   const read = client.get('default', 'k');
-  const write = rejection(clock, client.put('default', 'k', 'v', { timeoutMs: 2000 }));
+  const write = rejection(clock, client.put('default', 'lost', 'v', { timeoutMs: 2000 }));
   await clock.advance(20);
   bus.setConnected(false);
   const later = client.exists('default', 'k');
@@ -158,7 +159,7 @@ test('a JetStream acknowledgement is not taken for a response, and the stream is
 test('closing the client reports which calls may have happened, and leaks nothing', async (t) => {
   const { clock, bus, client, answer } = alone({ maxInFlight: 2, ownsBus: true });
   answer(() => {});
-  const outcomes = [client.put('default', 'k', 'v'), client.get('default', 'k'), client.put('default', 'late', 'v')];
+  const outcomes = [client.put('default', 'k', 'v'), client.get('default', 'j'), client.put('default', 'late', 'v')];
   const settled = Promise.allSettled(outcomes);
   await clock.advance(50);
   const closing = client.close();

@@ -1,0 +1,137 @@
+/** Limits on the requests whose responses are large, which the core's admission cannot know. */
+import type { Clock } from '../../base/index.js';
+import type { PendingRequest, RequestWindow } from './pending-request.js';
+
+type Send = (pending: PendingRequest) => void;
+
+/** Admits requests in order while any capacity is left. A heavy one may exceed it, or it would block the queue. */
+export class WeightedWindow implements RequestWindow {
+  private readonly admitted = new Map<PendingRequest, number>();
+  private readonly waiting = new Set<PendingRequest>();
+  private load = 0;
+  private isDeferred = false;
+
+  constructor(
+    protected readonly clock: Clock,
+    private readonly send: Send,
+    protected limit: number,
+  ) {}
+
+  admits(pending: PendingRequest, nowMs: number): boolean {
+    if (this.admitted.has(pending)) return true;
+    if ((this.waiting.size > 0 || this.load >= this.limit) && pending.call?.hasSuccessor !== true) {
+      this.waiting.add(pending);
+      return false;
+    }
+    this.admit(pending, nowMs);
+    return true;
+  }
+
+  release(pending: PendingRequest): void {
+    this.load -= this.admitted.get(pending) ?? 0;
+    if (!this.admitted.delete(pending)) this.waiting.delete(pending);
+    if (this.isDeferred || this.waiting.size === 0) return;
+    this.isDeferred = true;
+    this.clock.defer(this.admitWaiting);
+  }
+
+  /** Returns the weight of a request that is being admitted. */
+  protected enter(pending: PendingRequest, _nowMs: number): number {
+    return pending.apiCall.weight ?? 0;
+  }
+
+  private admit(pending: PendingRequest, nowMs: number): void {
+    const weight = this.enter(pending, nowMs);
+    this.waiting.delete(pending);
+    this.admitted.set(pending, weight);
+    this.load += weight;
+  }
+
+  private readonly admitWaiting = (): void => {
+    this.isDeferred = false;
+    const nowMs = this.clock.nowMs();
+    for (const pending of this.waiting) {
+      if (this.load >= this.limit) return;
+      this.admit(pending, nowMs);
+      this.send(pending);
+    }
+  };
+}
+
+const targetBacklogMs = 250;
+const minWindowBytes = 64 * 1024;
+const maxWindowBytes = 8 * 1024 * 1024;
+const maxGrowth = 8;
+const resultOverheadBytes = 64;
+
+/** What the bulk reads of a client have measured of its link. */
+export class Downlink {
+  windowBytes = minWindowBytes;
+  minRoundTripMs = 2 * targetBacklogMs;
+}
+
+/**
+ * Limits the values that one bulk call has requested to what the link delivers in a fraction of a second. More would
+ * wait at the NATS server, ahead of the responses to all other calls, and time out there.
+ */
+export class ReadWindow extends WeightedWindow {
+  /** The moving average of the size of a result, or a guess before the first. */
+  resultBytes = 1024;
+  private progressMs = Number.NEGATIVE_INFINITY;
+  /** One request at a time is timed, and the bytes that arrive meanwhile give the rate. */
+  private sample: { pending: PendingRequest; readonly beganMs: number; bytes: number } | undefined;
+
+  constructor(
+    clock: Clock,
+    send: Send,
+    private readonly link: Downlink,
+  ) {
+    super(clock, send, link.windowBytes);
+  }
+
+  /** The timeout of a request does not run while it waits for earlier ones that make progress. */
+  override admits(pending: PendingRequest, nowMs: number): boolean {
+    if (super.admits(pending, nowMs)) return true;
+    this.extendDeadline(pending);
+    return false;
+  }
+
+  override release(pending: PendingRequest): void {
+    if (this.sample?.pending === pending && !pending.isDecided) this.sample = undefined;
+    super.release(pending);
+  }
+
+  protected override enter(pending: PendingRequest, nowMs: number): number {
+    this.extendDeadline(pending);
+    this.sample ??= { pending, beganMs: nowMs, bytes: 0 };
+    if (this.sample.bytes === 0) this.sample.pending = pending;
+    return Math.ceil(this.resultBytes);
+  }
+
+  /** Called after a request has succeeded. */
+  onResult(valueBytes: number): void {
+    const { sample } = this;
+    const bytes = valueBytes + resultOverheadBytes;
+    this.resultBytes += (bytes - this.resultBytes) / (bytes > this.resultBytes ? 2 : 8);
+    this.progressMs = this.clock.nowMs();
+    if (sample === undefined) return;
+    sample.bytes += bytes;
+    if (!sample.pending.isSettled) return;
+    this.sample = undefined;
+    const tookMs = Math.max(1, this.progressMs - sample.beganMs);
+    this.link.minRoundTripMs = Math.min(this.link.minRoundTripMs, tookMs);
+    const factor = Math.min(maxGrowth, (targetBacklogMs + this.link.minRoundTripMs) / tookMs);
+    this.limit = Math.min(maxWindowBytes, Math.max(factor < 1 ? minWindowBytes : this.limit, factor * sample.bytes));
+    this.link.windowBytes = this.limit;
+  }
+
+  /** A value did not fit into the response to a batch, so its request queues again with a higher estimate. */
+  onOverflow(pending: PendingRequest): void {
+    this.resultBytes = Math.max(this.resultBytes, minWindowBytes);
+    this.release(pending);
+  }
+
+  private extendDeadline(pending: PendingRequest): void {
+    pending.deadlineMs = Math.max(pending.deadlineMs, this.progressMs + pending.timeoutMs);
+  }
+}

@@ -1,0 +1,147 @@
+/** The `Transport` over the NATS API. Any node can serve a request, and knows the buckets and their defaults. */
+import { type BucketId, RingraftError } from '../../base/index.js';
+import type { OperationResult } from '../../protocol/wire/index.js';
+import {
+  checkReadNumbers,
+  checkSize,
+  type KeyCall,
+  readOperation,
+  type TransactionCall,
+  type Transport,
+  writeOperation,
+} from '../core/index.js';
+import { AutoBatcher, type AutoBatcherDeps } from './auto-batcher.js';
+import { checkBucketName } from './bucket-name.js';
+import { Exchange, type ExchangeDeps } from './exchange.js';
+import { KeyBatch } from './key-batch.js';
+import { KeyApiCall, type Place } from './key-call.js';
+import type { KeyRequest } from './key-request.js';
+import type { Outcome, PendingKeyRequest } from './pending-request.js';
+import { RequestForms } from './request-forms.js';
+import { Downlink, ReadWindow } from './request-windows.js';
+import { sendTransactions } from './transactions.js';
+
+export type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'>;
+
+/** Callers may pass any number of bucket names. */
+const maxBuckets = 1000;
+/** A placeholder: the node resolves the bucket name. */
+const noBucketId = 0 as BucketId;
+
+/** Refuses a fraction, which protobuf would silently turn into another number. The node checks the upper bound. */
+const isQuorum = (nodes = 1): boolean => Number.isInteger(nodes) && nodes >= 1 && nodes < 2 ** 32;
+
+/** Throws BAD_REQUEST or TOO_LARGE. */
+function keyRequestOf({ method, key, value, options }: KeyCall, maxPayloadBytes: number): KeyRequest {
+  const { name, kind, isRead, tellsOldValue } = method;
+  if (isRead) checkReadNumbers(options);
+  else if (!isQuorum(options.writeQuorum)) {
+    throw new RingraftError('BAD_REQUEST', `writeQuorum is a number of nodes from 1, not ${options.writeQuorum}`);
+  } else if (tellsOldValue && (options.maxOldValueBytes ?? maxPayloadBytes) < maxPayloadBytes) {
+    throw new RingraftError('BAD_REQUEST', 'maxOldValueBytes cannot be asked for on the public subjects');
+  }
+  const operation = isRead
+    ? readOperation(noBucketId, key, options, kind)
+    : writeOperation(kind, noBucketId, key, value, options, tellsOldValue);
+  operation.value = value;
+  checkSize(operation, maxPayloadBytes);
+  return { name, operation, options };
+}
+
+const measured = (call: KeyCall, window: ReadWindow): Outcome<OperationResult> => ({
+  succeed(result) {
+    window.onResult(result.value.length + result.merged.length);
+    call.succeed(result);
+  },
+  fail: (error) => call.fail(error),
+});
+
+export class ApiTransport implements Transport {
+  readonly exchange: Exchange;
+  private readonly deps: AutoBatcherDeps;
+  private readonly prefix: string;
+  private readonly forms = new RequestForms();
+  private readonly batchers = new Map<string, AutoBatcher>();
+  private readonly downlink = new Downlink();
+  private readonly readWindows = new WeakMap<object, ReadWindow>();
+
+  constructor(deps: ApiTransportDeps) {
+    this.exchange = new Exchange({ ...deps, onConnected: () => this.onConnected() });
+    this.deps = { bus: deps.bus, clock: deps.clock, exchange: this.exchange };
+    this.prefix = deps.prefix;
+  }
+
+  send(call: KeyCall): void {
+    const pending = this.open(call, call.bulk && !call.isWrite ? this.readWindowOf(call.bulk) : undefined);
+    if (pending !== undefined) this.exchange.send(pending);
+  }
+
+  sendInOrder(calls: readonly KeyCall[]): void {
+    const requests = calls.map((call) => this.open(call, undefined)).filter((pending) => pending !== undefined);
+    if (requests[0] === undefined) return;
+    const batch = new KeyBatch(this.deps, requests[0].apiCall.place, requests);
+    for (const pending of requests) {
+      pending.carrier = batch;
+      this.exchange.send(pending);
+    }
+  }
+
+  transact(calls: readonly TransactionCall[]): void {
+    void sendTransactions(this, calls);
+  }
+
+  async flush(): Promise<void> {
+    // Batches leave at the end of the turn.
+    await new Promise<void>((resolve) => this.deps.clock.defer(resolve));
+    await this.deps.bus.flush('client');
+  }
+
+  isConnected(): boolean {
+    return this.deps.bus.isConnected('client');
+  }
+
+  /** Throws NOT_FOUND for an invalid bucket name. */
+  placeOf(bucket: string): Place {
+    return this.batcherOf(bucket).place;
+  }
+
+  /** Fails the call if it cannot be sent. */
+  private open(call: KeyCall, window: ReadWindow | undefined): PendingKeyRequest | undefined {
+    try {
+      const batcher = this.batcherOf(call.bucket);
+      const apiCall = new KeyApiCall(batcher.place, keyRequestOf(call, this.deps.bus.maxPayloadBytes));
+      const pending = this.exchange.open(apiCall, call, window === undefined ? call : measured(call, window));
+      pending.carrier = batcher;
+      pending.window = window;
+      return pending as PendingKeyRequest;
+    } catch (error) {
+      call.fail(error as Error);
+      return undefined;
+    }
+  }
+
+  private batcherOf(bucket: string): AutoBatcher {
+    const { batchers, prefix, forms } = this;
+    let batcher = batchers.get(bucket);
+    if (batcher !== undefined) return batcher;
+    checkBucketName(bucket);
+    if (batchers.size >= maxBuckets) batchers.clear();
+    const place = { prefix, bucket, forms, isLeaderless: false, keyBatchesDueMs: Number.NEGATIVE_INFINITY };
+    batcher = new AutoBatcher(this.deps, place);
+    batchers.set(bucket, batcher);
+    return batcher;
+  }
+
+  private readWindowOf(bulk: object): ReadWindow {
+    let window = this.readWindows.get(bulk);
+    if (window !== undefined) return window;
+    window = new ReadWindow(this.deps.clock, (pending) => this.exchange.send(pending), this.downlink);
+    this.readWindows.set(bulk, window);
+    return window;
+  }
+
+  private onConnected(): void {
+    this.forms.forget();
+    for (const batcher of this.batchers.values()) batcher.stopStreaming();
+  }
+}

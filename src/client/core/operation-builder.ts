@@ -33,7 +33,7 @@ export function checkWellFormed(name: string, what: string): void {
 export function toBytes(given: Key, what: string): Buffer {
   if (typeof given === 'string') {
     const bytes = Buffer.from(given);
-    if (bytes.length !== given.length && what !== 'value') checkWellFormed(given, what);
+    if (bytes.length !== given.length && !what.startsWith('value')) checkWellFormed(given, what);
     return bytes;
   }
   if (ArrayBuffer.isView(given)) return asBuffer(given);

@@ -1,8 +1,6 @@
 /** Cancels calls with an `AbortSignal`. */
-import { type Happened, RingraftError } from '../../base/index.js';
-
-const abortedError = (signal: AbortSignal, happened: Happened): RingraftError =>
-  new RingraftError('CLOSED', 'the caller gave up: the signal was aborted', { happened, cause: signal.reason });
+import type { Happened } from '../../base/index.js';
+import { abortedError } from '../core/index.js';
 
 /** `happened` is what the error reports if the call has started and is not yet answered. */
 export function unlessAborted<T>(

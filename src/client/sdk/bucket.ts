@@ -80,23 +80,22 @@ export class Bucket<Read, Write = Read, Key = string> {
     this.codecs = new Codecs(name, parts.keyCodec, parts.valueCodec);
   }
 
-  private async read<T>(
+  private read<T>(
     options: VersionOptions | undefined,
     ask: (asked: ReadOptions) => Promise<T>,
     kinds = known.get,
   ): Promise<T> {
-    const asked = readOptionsOf(options, kinds);
-    return unlessAborted(options?.signal, 'no', () => ask(asked));
+    return ask(readOptionsOf(options, kinds));
   }
 
   /** `kinds` is the options that this write accepts. */
-  private async write<T>(
+  private write<T>(
     options: (PutOptions<Write> & PurgeOptions) | undefined,
     kinds: KnownOptions,
     ask: (asked: WriteOptions) => Promise<T>,
   ): Promise<T> {
     const asked = writeOptionsOf(options, kinds, this.parts.valueCodec.encode);
-    const written = unlessAborted(options?.signal, 'unknown', () => ask(asked));
+    const written = ask(asked);
     const { requestId } = asked;
     if (requestId === undefined) return written;
     return written.catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
@@ -192,9 +191,9 @@ export class Bucket<Read, Write = Read, Key = string> {
     const keyBytes = this.codecs.keyBytes(key);
     const parts: UpdateParts<Read, Write, Key> = {
       timeoutMs: this.parts.timeoutMs,
-      lookUp: (read) => this.read(read, (asked) => keys.lookUp(this.name, keyBytes, asked)),
+      lookUp: async (read) => this.read(read, (asked) => keys.lookUp(this.name, keyBytes, asked)),
       decode: (item) => this.entryOf(key, item),
-      put: (value, write) =>
+      put: async (value, write) =>
         this.write(write, known.store, (asked) => keys.put(this.name, keyBytes, valueCodec.encode(value), asked)),
       once: (requestId) => new UpdateOnce(keys, { ...this.coding, keyBytes: () => keyBytes }, key, requestId),
     };
@@ -298,7 +297,7 @@ export class Bucket<Read, Write = Read, Key = string> {
    */
   async putMany(pairs: Iterable<readonly [Key, Write]>, options?: PutOptions<Write>): Promise<PutResult[]> {
     const { keys, valueCodec } = this.parts;
-    const { requestId } = options ?? {};
+    const { requestId, signal } = options ?? {};
     const outcomes = await this.write(options, known.store, (asked) => {
       const raw = listOf(pairs, 'pairs', (pair) => {
         const [key, value] = checkedPair(pair);
@@ -308,7 +307,7 @@ export class Bucket<Read, Write = Read, Key = string> {
       });
       return keys.putMany(this.name, raw, asked);
     });
-    return allOf(outcomes, requestId);
+    return allOf(outcomes, requestId, signal);
   }
 
   /**
@@ -316,12 +315,12 @@ export class Bucket<Read, Write = Read, Key = string> {
    * unless all succeed.
    */
   async deleteMany(wanted: Iterable<Key>, options?: DeleteOptions<Write>): Promise<DeleteResult[]> {
-    const { requestId } = options ?? {};
+    const { requestId, signal } = options ?? {};
     const outcomes = await this.write(options, known.delete, (asked) => {
       const raw = listOf(wanted, 'keys', (key) => copyIfBytes(this.keyBytes(key)));
       return this.parts.keys.deleteMany(this.name, raw, asked);
     });
-    return allOf(outcomes, requestId);
+    return allOf(outcomes, requestId, signal);
   }
 
   /**

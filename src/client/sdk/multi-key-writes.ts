@@ -1,6 +1,6 @@
 /** Multi-key writes, of which some may fail. */
-import { described, markIdempotent, RingraftError, underRequestId } from '../../base/index.js';
-import type { Settled } from '../core/index.js';
+import { described, type Happened, markIdempotent, RingraftError, underRequestId } from '../../base/index.js';
+import { abortedError, type Settled } from '../core/index.js';
 
 /**
  * Some writes of a call failed. `outcomes` has one entry per key, in request order. `code` is that of the first
@@ -12,17 +12,18 @@ export class PartlyFailedError<Result = unknown> extends RingraftError {
     failed: number,
     readonly outcomes: readonly Settled<Result>[],
   ) {
-    const isNothingDone = outcomes.every(({ ok, ...rest }) => !ok && happenedOf(rest) === 'no');
     super(first.code, `${failed} of ${outcomes.length} writes failed, the first: ${first.message}`, {
-      happened: isNothingDone ? 'no' : 'unknown',
+      happened: happenedOf(outcomes),
       fields: first.fields,
       cause: first,
     });
   }
 }
 
-const happenedOf = (outcome: object): unknown =>
-  'error' in outcome && outcome.error instanceof RingraftError ? outcome.error.happened : 'unknown';
+const happenedOf = (outcomes: readonly Settled<unknown>[]): Happened =>
+  outcomes.every((one) => !one.ok && one.error instanceof RingraftError && one.error.happened === 'no')
+    ? 'no'
+    : 'unknown';
 
 /**
  * Encodes each item before it takes the next, because a generator may reuse it.
@@ -36,7 +37,11 @@ export function listOf<Item, Encoded>(items: Iterable<Item>, what: string, encod
 }
 
 /** Returns the results, or throws unless all operations succeeded. */
-export function allOf<Result>(outcomes: readonly Settled<Result>[], requestId?: string): Result[] {
+export function allOf<Result>(
+  outcomes: readonly Settled<Result>[],
+  requestId?: string,
+  signal?: AbortSignal,
+): Result[] {
   const results: Result[] = [];
   const errors: Error[] = [];
   for (const outcome of outcomes) {
@@ -45,6 +50,7 @@ export function allOf<Result>(outcomes: readonly Settled<Result>[], requestId?: 
   }
   const [first] = errors;
   if (first === undefined) return results;
+  if (signal?.aborted) throw underRequestId(abortedError(signal, happenedOf(outcomes)), requestId);
   if (!(first instanceof RingraftError)) throw first;
   if (requestId === undefined) throw new PartlyFailedError(first, errors.length, outcomes);
   const marked = outcomes.map((each) => (each.ok ? each : { ...each, error: underRequestId(each.error, requestId) }));

@@ -17,6 +17,7 @@ import {
   RingraftError,
 } from '../../base/index.js';
 import {
+  abortSignal,
   consistencies,
   type FindOptions,
   filtering,
@@ -325,17 +326,18 @@ export function writeOptionsOf<Value>(
   if (options === undefined) return none;
   const { ifValue, ...others } = checkedOptions(options, kinds);
   if (ifValue === undefined) return translated(others);
-  return { ...translated(others), ifValue: toBytes(encode(ifValue), 'value') };
+  return { ...translated(others), ifValue: toBytes(encode(ifValue), 'value of ifValue') };
 }
 
 /** The `timeout` of a call as the option of the underlying clients. */
 export const timeoutOf = ({ timeout }: CallOptions): { readonly timeoutMs?: number } =>
   timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) };
 
-function translated({ timeout, maxStaleness, ttl, lease, signal: _, ...same }: Given): ReadOptions & WriteOptions {
+function translated({ timeout, maxStaleness, ttl, lease, signal, ...same }: Given): ReadOptions & WriteOptions {
   return {
     ...(same as ReadOptions & WriteOptions),
     ...timeoutOf({ timeout }),
+    ...(signal === undefined ? {} : { [abortSignal]: signal }),
     ...(maxStaleness === undefined ? {} : { maxStalenessMs: millisecondsOf(maxStaleness) }),
     ...(ttl === undefined ? {} : { ttlMs: millisecondsOf(ttl) }),
     ...(lease === undefined ? {} : { lease: lease.name, leaseRevision: lease.revision }),

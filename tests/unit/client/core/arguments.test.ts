@@ -75,3 +75,15 @@ test('half of a surrogate pair is refused in every name, and a whole pair is not
   void bucket.put('\u{1F680}', half);
   t.deepEqual(sent(), ['\u{1F680}a\ufffd']);
 });
+
+test('the signal of a bulk call reaches each of its keys', async (t) => {
+  const { client, store } = open();
+  const controller = new AbortController();
+  const keys = Array.from({ length: 3000 }, (_, at) => `k${at}`);
+  const deleting = store.bucket('b').deleteMany(keys, { signal: controller.signal });
+  const sent = client.turns.length;
+  controller.abort('enough');
+  t.like(await t.throwsAsync(deleting), { code: 'CLOSED', happened: 'unknown', cause: 'enough' });
+  t.true(sent < keys.length);
+  t.deepEqual([client.round(), client.turns.length, client.cancelled.length], [[], sent, sent]);
+});

@@ -60,7 +60,7 @@ export const allowed = {
     'protocol/transport',
     'protocol/wire',
   ],
-  'client/nats-kv': ['base', 'protocol/wire'],
+  'client/nats-kv': ['base', 'client/core', 'protocol/wire'],
   'client/mirror': [
     'base',
     'client/admin',

@@ -130,6 +130,14 @@ export const isRingraftError = <Code extends ErrorCode = ErrorCode>(
 export const hasCode = (error: unknown, codes: readonly ErrorCode[], ...further: ErrorCode[]): error is RingraftError =>
   error instanceof RingraftError && (codes.includes(error.code) || further.includes(error.code));
 
+/** The error for a bucket, node or shard that the cluster does not have. */
+export const notInCluster = (cluster: string, missing: 'bucket' | 'node' | 'shard', name: unknown): RingraftError =>
+  new RingraftError(
+    missing === 'shard' ? 'WRONG_SHARD' : 'NOT_FOUND',
+    `cluster ${cluster} has no ${missing} ${JSON.stringify(name)}`,
+    { fields: { missing, [missing]: name } },
+  );
+
 /** The message of anything thrown. */
 export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
 

@@ -214,3 +214,76 @@ t.test('dropping versions never removes a value, which would reset the watchers 
   t.same([await drop('mine.a', 10 ** 15 - 1), await drop('mine.never', 9)], ['2', '0']);
   t.same(await historyOf(kv), ['1 PUT theirs.a 1']);
 });
+
+for (const ordered of [false, true]) {
+  const name = ordered ? 'hot-ordered' : 'hot-sharded';
+
+  t.test(`${name}: un-awaited calls on one key take effect in order, each with its own outcome`, async (t) => {
+    const kv = await kvm.create(name, { ordered, timeout, maxValueSize: 10 });
+    const sentBefore = nats.stats().outMsgs;
+    const revisions = await Promise.all(Array.from({ length: 3000 }, (_, at) => kv.put('k', `${at}`)));
+    t.ok(revisions.every((revision, at) => revision > (revisions[at - 1] ?? 0)));
+    t.ok(nats.stats().outMsgs - sentBefore < 100);
+    const get = async () => (await kv.get('k'))?.string() || 'none';
+    const code = (call: Promise<unknown>) =>
+      call.then(
+        () => 0,
+        (error) => error.code,
+      );
+    const steps = [
+      [get(), '2999'],
+      [code(kv.put('k', 'a')), 0],
+      [get(), 'a'],
+      [code(kv.put('k', 'far too large')), 10054],
+      [get(), 'a'],
+      [code(kv.delete('k')), 0],
+      [get(), 'none'],
+      [code(kv.create('k', 'b')), 0],
+      [code(kv.create('k', 'c')), 10071],
+      [get(), 'b'],
+      [code(kv.purge('k')), 0],
+      [code(kv.put('k', 'd')), 0],
+      [get(), 'd'],
+    ];
+    t.same(
+      await Promise.all(steps.map(([call]) => call)),
+      steps.map(([, expected]) => expected),
+    );
+  });
+
+  t.test(`${name}: a put that was given up does not land after a later one`, async (t) => {
+    let deliver: (() => Promise<unknown>) | undefined;
+    const request: typeof nats.request = async (...sent) => {
+      if (String(sent[1]) !== 'late') return nats.request(...sent);
+      deliver = () => nats.request(...sent);
+      throw new Error('timeout');
+    };
+    const kv = await new Kvm({ request }).open(name, { timeout });
+    await t.rejects(kv.put('fenced', 'late'));
+    await kv.put('fenced', 'later');
+    t.ok(await deliver?.());
+    t.equal((await kv.get('fenced'))?.string(), 'later');
+  });
+}
+
+t.test('a raw batch does only what its subject permits, and a malformed one nothing', async (t) => {
+  const kv = await kvm.create('raw', { timeout });
+  await kv.put('k', 'kept');
+  const send = async (subject: string, body: string, other?: string) => {
+    const sent = headers();
+    for (const header of ['Kv-Raw-Batch', other ?? 'Comment']) sent.set(header, 'true');
+    return (await nats.request(`kv.${subject}`, body, { headers: sent, timeout })).json();
+  };
+  const batch = (op: string, more = {}) =>
+    `${JSON.stringify([{ op, headers: { 'Ringraft-Order': '1 1', ...more } }])}\n`;
+  const refusal = { error: { code: 'BAD_REQUEST', happened: 'no' } };
+  t.match(await send('put.raw.k', batch('del')), [refusal]);
+  t.match(await send('txn.raw.k', batch('del', { 'Kv-Purge': 'true' })), [refusal]);
+  t.match(await send('put.raw.k', batch('put', { 'Kv-Misspelt': '1' })), [refusal]);
+  t.match(await send('put.raw.k', batch('put'), 'Kv-If-Absent'), refusal);
+  for (const subject of ['get.raw.k', 'put.raw', 'txn.raw']) t.match(await send(subject, batch('put')), refusal);
+  for (const body of ['', '[]\n', '[null]\n', '[{"op":"put","bytes":2}]\nx', '[{"op":"put","key":"other"}]\n'])
+    t.match(await send('put.raw.k', body), refusal);
+  t.match(await send('put.absent.k', batch('put')), { error: { code: 'NOT_FOUND', missing: 'bucket' } });
+  t.equal((await kv.get('k'))?.string(), 'kept');
+});

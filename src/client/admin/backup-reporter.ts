@@ -25,6 +25,7 @@ type Moment = { readonly kind: FinishedBackup['kind']; readonly takenAtMs: numbe
 
 /**
  * Whether the cluster cannot record backups, because its feature level is too low or its manager runs an older release.
+ * Only releases 0.1 and 0.2 lack the operation, and their errors have no field for that.
  */
 const isUnsupported = (error: unknown): boolean =>
   isRingraftError(error, 'CONFIG') ||

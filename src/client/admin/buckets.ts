@@ -1,5 +1,5 @@
 /** Queries and admin commands for buckets. */
-import { RingraftError } from '../../base/index.js';
+import { notInCluster, RingraftError } from '../../base/index.js';
 import {
   type BucketCommand,
   type BucketIndex,
@@ -34,7 +34,7 @@ export async function fetchBucket(client: RingraftClient, cluster: string, name:
   const { epoch, buckets } = await fetchBuckets(client, timeoutMs);
   const bucket = liveBucket(buckets, name);
   if (bucket !== undefined) return { epoch, bucket };
-  throw new RingraftError('NOT_FOUND', `cluster ${cluster} has no bucket ${JSON.stringify(name)}`);
+  throw notInCluster(cluster, 'bucket', name);
 }
 
 type ShownIndex = Pick<BucketIndex, 'name' | 'on'> & {

@@ -140,7 +140,7 @@ export const toGetResult = (result: OperationResult): GetResult | undefined => {
   const facts = toKeyFacts(result);
   if (facts === undefined) {
     if (result.message === '') return undefined;
-    throw new RingraftError('NOT_FOUND', result.message, { fields: { isOfVersion: true } });
+    throw new RingraftError('NOT_FOUND', result.message, { fields: { isOfVersion: true, missing: 'version' } });
   }
   const found = { value: result.value, ...facts };
   const siblings = result.merged.length === 0 ? undefined : siblingsIn(result);

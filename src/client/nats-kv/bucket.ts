@@ -1,33 +1,32 @@
 /** One bucket with the `KV` interface of `@nats-io/kv`. */
-import { described, warnOnce } from '../../base/index.js';
+import { described, emptyBytes, warnOnce } from '../../base/index.js';
 import {
   answerHeaders,
   hasWildcards,
   type KeyFilter,
   markerHeaders,
-  missingKeyMessage,
-  missingVersionMessage,
   requestHeaders,
   type WatchedVersions,
 } from '../../protocol/wire/index.js';
+import { BucketBinding } from './bucket-binding.js';
 import { type Change, nothing, operationOf } from './changes.js';
 import type { Cluster } from './cluster.js';
 import { encodeKey, encodeValue, type KvCodecs, type Payload, undecodable } from './codecs.js';
 import { listedEntry, namedEntry, type Stored } from './entries.js';
-import { isDenied, isStoreError, refused } from './errors.js';
+import { isDenied, isMissingKey, refused } from './errors.js';
 import { versionsOf } from './history.js';
 import { Iteration } from './iteration.js';
 import { keyFilter, validateKey } from './keys.js';
+import { type KeyRequest, KvCall } from './kv-call.js';
 import { checked, KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf } from './options.js';
 import { orderedHistory, removedKeys } from './ordered-listing.js';
 import { removeAll } from './removal.js';
 import { type Answer, type ApiRequest, oneKeyOf, type Requester, textOf } from './requester.js';
 import { keysOf } from './scanning.js';
+import { submit } from './scheduling.js';
 import type { KV, KvEntry, KvStatus, KvWatchEntry, PurgeResponse, QueuedIterator } from './types.js';
 import { WatchRequests } from './watch-requests.js';
 import { beginWatch, type ReceivedChange, resumeWatch, watched } from './watching.js';
-
-const missing = new RegExp(`^(${missingKeyMessage}|${missingVersionMessage})`);
 
 /** As in `@nats-io/kv`. */
 const usualMarkerAgeMs = 30 * 60_000;
@@ -43,10 +42,6 @@ export type BucketParts = {
 };
 
 const revisionOf = ({ headers }: Answer): number => Number(headers.get(answerHeaders.revision));
-
-/** Whether the error is for a missing key or version, rather than a missing bucket. */
-const isMissingKey = (error: unknown): boolean =>
-  isStoreError(error, 'NOT_FOUND') && missing.test(((error as Error).cause as Error).message);
 
 function ttlOf(ttl: string): number {
   const ms = ttlMsOf(ttl);
@@ -66,11 +61,15 @@ function isMarkerTtl(ttl: string | undefined): boolean {
 const unlessZero = (number: number | undefined): number | undefined => Number(number ?? 0) || undefined;
 
 export class Bucket implements KV {
-  private checking: Promise<boolean> | undefined;
-  /** Undefined until the bucket is checked, and again once it was found missing. */
-  private isOrdered: boolean | undefined;
+  private readonly binding: BucketBinding;
 
-  constructor(private readonly parts: BucketParts) {}
+  constructor(private readonly parts: BucketParts) {
+    this.binding = new BucketBinding(parts.asker, parts.name);
+  }
+
+  private get isOrdered(): boolean | undefined {
+    return this.binding.kind?.isOrdered;
+  }
 
   /** Encodes and validates a key. */
   private stored(key: string): string {
@@ -79,23 +78,31 @@ export class Bucket implements KV {
     return stored;
   }
 
-  /** `markers` is the value of the header `Ringraft-Markers`, which is sent only to an ordered bucket. */
-  private async ask(question: Question, markers?: 'true' | 'transient'): Promise<Answer> {
-    const { asker, timeoutMs, name: bucket } = this.parts;
-    this.isOrdered ??= await this.check(question);
-    const options = this.isOrdered ? { [markerHeaders.markers]: markers, ...question.options } : question.options;
+  /** Sends a request that has no order. */
+  private async ask(question: Question): Promise<Answer> {
+    const { binding } = this;
+    const timeoutMs = question.timeoutMs ?? this.parts.timeoutMs;
+    if (binding.kind === undefined) await binding.check(oneKeyOf(question.key), timeoutMs);
     try {
-      return await asker.ask({ ...question, options, bucket, timeoutMs: question.timeoutMs ?? timeoutMs });
+      return await binding.requester.ask({ ...question, bucket: binding.name, timeoutMs });
     } catch (error) {
-      if (isStoreError(error, 'NOT_FOUND') && !isMissingKey(error)) this.isOrdered = undefined;
+      binding.onError(error);
       throw error;
     }
   }
 
+  /** Runs after the connection's earlier calls on the key. Resolves with null for a read of a missing key. */
+  private call(
+    given: Pick<KeyRequest, 'operation' | 'key' | 'options' | 'markers'> & Partial<KeyRequest>,
+  ): Promise<Answer | null> {
+    const { operation, key, options, markers, payload = emptyBytes, timeoutMs = this.parts.timeoutMs } = given;
+    const request = { operation, key, options, markers, payload, timeoutMs };
+    return new Promise((resolve, reject) => submit(new KvCall(this.binding, request, resolve, reject)));
+  }
+
   /** Asks again, because a bucket of the other kind may have taken the name. */
   private async isOrderedNow({ prefix, isOneKey }: KeyFilter): Promise<boolean> {
-    this.isOrdered = await this.check({ key: isOneKey ? prefix : `${prefix}>` });
-    return this.isOrdered;
+    return (await this.binding.check(oneKeyOf(isOneKey ? prefix : `${prefix}>`), this.parts.timeoutMs)).isOrdered;
   }
 
   /** Like `isOrderedNow`, without a request for a bucket that was not ordered. */
@@ -112,41 +119,35 @@ export class Bucket implements KV {
     );
   }
 
-  /**
-   * Checks that the bucket exists and has revisions, which an unconditional write would not detect. Calls that use the
-   * bucket's timeout share one request. Resolves with whether the bucket is ordered.
-   */
-  private check({ key, timeoutMs }: Pick<Question, 'key' | 'timeoutMs'>): Promise<boolean> {
-    const { asker, name } = this.parts;
-    if (timeoutMs !== undefined) return asker.checkBucket(name, oneKeyOf(key), timeoutMs);
-    this.checking ??= asker.checkBucket(name, oneKeyOf(key), this.parts.timeoutMs).finally(() => {
-      this.checking = undefined;
-    });
-    return this.checking;
-  }
-
-  private async write(key: string, value: Payload, options: ApiRequest['options'], timeout?: number): Promise<number> {
+  private async write(
+    key: string,
+    value: Payload,
+    options: KeyRequest['options'],
+    markers?: 'true',
+    timeout?: number,
+  ): Promise<number> {
     const payload = encodeValue(this.parts.codec, value);
     const timeoutMs = unlessZero(timeout);
-    return revisionOf(await this.ask({ operation: 'put', key: this.stored(key), payload, options, timeoutMs }, 'true'));
+    return revisionOf(
+      (await this.call({ operation: 'put', key: this.stored(key), payload, options, markers, timeoutMs })) as Answer,
+    );
   }
 
   async create(key: string, value: Payload, ttl?: string): Promise<number> {
     const ttlMs = ttl === undefined || ttl === '' ? undefined : ttlOf(ttl);
-    // Without the header, revision 0 also matches a key that has only a marker.
-    const isAbsent = { [requestHeaders.expectedRevision]: 0, [markerHeaders.markers]: undefined };
-    return this.write(key, value, { ...isAbsent, [requestHeaders.ttlMs]: ttlMs });
+    // Without `markers`, revision 0 also matches a key that has only a marker.
+    return this.write(key, value, { [requestHeaders.expectedRevision]: 0, [requestHeaders.ttlMs]: ttlMs });
   }
 
   async update(key: string, value: Payload, revision: number, timeout?: number): Promise<number> {
     if (!(revision > 0)) throw new Error('version must be greater than 0');
     checked({ revision, timeout }, knownKvOptions.update);
-    return this.write(key, value, { [requestHeaders.expectedRevision]: revision }, timeout);
+    return this.write(key, value, { [requestHeaders.expectedRevision]: revision }, 'true', timeout);
   }
 
   async put(key: string, value: Payload, options: OptionsOfCall['put'] = {}): Promise<number> {
     const { previousSeq, timeout } = checked(options, knownKvOptions.put);
-    return this.write(key, value, { [requestHeaders.expectedRevision]: previousSeq }, timeout);
+    return this.write(key, value, { [requestHeaders.expectedRevision]: previousSeq }, 'true', timeout);
   }
 
   async get(key: string, options: OptionsOfCall['get'] = {}): Promise<KvEntry | null> {
@@ -156,18 +157,14 @@ export class Bucket implements KV {
   }
 
   private async read(rawKey: string, revision?: number): Promise<Stored | null> {
-    try {
-      const options = { [requestHeaders.atRevision]: revision };
-      const answer = await this.ask({ operation: 'get', key: rawKey, options }, 'true');
-      const { headers, data: bytes } = answer;
-      const op = (headers.get(markerHeaders.op) ?? 'put') as Change['op'];
-      const operation = operationOf({ op, marker: headers.get(markerHeaders.marker) });
-      const writtenAtMs = Number(headers.get(markerHeaders.writtenAtMs) ?? 0);
-      return { rawKey, bytes, revision: revisionOf(answer), operation, writtenAtMs };
-    } catch (error) {
-      if (isMissingKey(error)) return null;
-      throw error;
-    }
+    const options = { [requestHeaders.atRevision]: revision };
+    const answer = await this.call({ operation: 'get', key: rawKey, options, markers: 'true' });
+    if (answer === null) return null;
+    const { headers, data: bytes } = answer;
+    const op = (headers.get(markerHeaders.op) ?? 'put') as Change['op'];
+    const operation = operationOf({ op, marker: headers.get(markerHeaders.marker) });
+    const writtenAtMs = Number(headers.get(markerHeaders.writtenAtMs) ?? 0);
+    return { rawKey, bytes, revision: revisionOf(answer), operation, writtenAtMs };
   }
 
   async delete(key: string, options: OptionsOfCall['delete'] = {}): Promise<void> {
@@ -203,14 +200,14 @@ export class Bucket implements KV {
     const expected = unlessZero(previousSeq);
     if (!hasWildcards(key)) {
       const condition = { [requestHeaders.expectedRevision]: expected };
-      await this.ask({ operation: 'del', key: this.stored(key), options: { ...options, ...condition } }, markers);
+      await this.call({ operation: 'del', key: this.stored(key), options: { ...options, ...condition }, markers });
       return;
     }
     if (expected !== undefined) {
       throw refused('previousSeq is the revision of one key, and cannot go with wildcards', 'previousSeq');
     }
     const keys = this.storedKeys(this.filter(key), new AbortController().signal);
-    await removeAll(keys, (found) => this.ask({ operation: 'del', key: found, options }, markers));
+    await removeAll(keys, (found) => this.call({ operation: 'del', key: found, options, markers }));
   }
 
   private filter(key: string | readonly string[] | undefined): KeyFilter {

@@ -29,12 +29,17 @@ export function textOfName(what: string, name: unknown): string {
 
 /** Checks what the codec returns, not what it is given: a program's own codec may take objects. */
 export function encodeKey({ key: codec }: KvCodecs, key: string): string {
-  return textOfName('a key', key === undefined || key === null ? key : codec.encode(key));
+  const encoded = textOfName('a key', key === undefined || key === null ? key : codec.encode(key));
+  // A codec that goes through UTF-8 would merge such keys.
+  if (typeof key === 'string' && /\p{Surrogate}/u.test(key) && codec.decode(encoded) !== key)
+    throw refused(`invalid key ${JSON.stringify(key)}: it contains half of a surrogate pair`);
+  return encoded;
 }
 
-export function encodeValue({ value: codec }: KvCodecs, value: Payload): Payload {
+/** Returns a copy, because the program or its codec may reuse the buffer. */
+export function encodeValue({ value: codec }: KvCodecs, value: Payload): Buffer {
   const encoded: unknown = value === undefined ? value : codec.encode(value);
-  if (typeof encoded === 'string' || isUint8Array(encoded)) return encoded;
+  if (typeof encoded === 'string' || isUint8Array(encoded)) return Buffer.from(encoded);
   throw refused(`a value is text or a Uint8Array, not ${described(encoded)}`);
 }
 

@@ -2,7 +2,12 @@
  * Errors with the names and codes of `@nats-io/jetstream` 3. `api_error` is the same information where `nats` 2 has it.
  */
 import { type ErrorCode, errorCodes, type Happened, isRingraftError, RingraftError } from '../../base/index.js';
-import { type JetStreamError, jetStreamErrorOf } from '../../protocol/wire/index.js';
+import {
+  type JetStreamError,
+  jetStreamErrorOf,
+  missingKeyMessage,
+  missingVersionMessage,
+} from '../../protocol/wire/index.js';
 
 export class JetStreamApiError extends Error {
   override readonly name = 'JetStreamApiError';
@@ -39,15 +44,33 @@ type ErrorBody = {
   readonly message?: unknown;
   readonly happened?: unknown;
   readonly revision?: unknown;
+  readonly missing?: unknown;
+  /** Present if a read has missed its key. */
+  readonly consistency?: unknown;
 };
 
+/** Nodes up to release 0.3 say what is missing only in the message. */
+function missingIn(message: string): string | undefined {
+  if (message.startsWith(missingKeyMessage)) return 'key';
+  return message.startsWith(missingVersionMessage) ? 'version' : undefined;
+}
+
+/** Whether the error is for a missing key or version, rather than a missing bucket. */
+export function isMissingKey(error: unknown): boolean {
+  if (!(error instanceof JetStreamApiError && isRingraftError(error.cause, 'NOT_FOUND'))) return false;
+  return error.cause.fields.missing === 'key' || error.cause.fields.missing === 'version';
+}
+
 /** Converts the `error` field of a response. */
-export function errorOf({ code, message, happened, revision }: ErrorBody): JetStreamApiError {
+export function errorOf({ code, message, happened, revision, missing, consistency }: ErrorBody): JetStreamApiError {
   const known = errorCodes.includes(code as ErrorCode) ? (code as ErrorCode) : 'BAD_REQUEST';
   return new JetStreamApiError(
     new RingraftError(known, String(message), {
       happened: (happened === 'unknown' ? 'unknown' : 'no') satisfies Happened,
-      fields: { revision },
+      fields:
+        known === 'NOT_FOUND'
+          ? { missing: consistency ? 'key' : (missing ?? missingIn(String(message))) }
+          : { revision },
     }),
   );
 }
@@ -63,4 +86,11 @@ export function isDenied(error: unknown): boolean {
     name === 'PermissionViolationError' ||
     (cause instanceof Error && isDenied(cause))
   );
+}
+
+/** Whether NATS denied the request itself. If it denies only the subscription for responses, the request is delivered. */
+export function isPublishDenied(error: unknown): boolean {
+  type Violation = { readonly operation?: unknown };
+  const { permissionContext, cause } = error as { readonly permissionContext?: Violation; readonly cause?: Violation };
+  return isDenied(error) && (permissionContext ?? cause ?? (error as Violation)).operation === 'publish';
 }

@@ -31,7 +31,7 @@ function checkedBucket(givenName: string, given: BucketOptions): { name: string;
   const name = textOfName('a bucket name', givenName);
   validateBucket(name);
   const options = checked(given, knownKvOptions.bucket);
-  return { name, options };
+  return { name, options: options.metadata ? { ...options, metadata: { ...options.metadata } } : options };
 }
 
 const timeoutMsOf = ({ timeout }: BucketOptions): number | undefined => (timeout ? Number(timeout) : undefined);
@@ -129,7 +129,7 @@ export class Kvm {
   /** Throws if the program relies on an order that the existing bucket lacks. */
   private async isThere(name: string, options: BucketOptions): Promise<boolean> {
     try {
-      const isOrdered = await this.asker.checkBucket(name, 'a', timeoutMsOf(options));
+      const { isOrdered } = await this.asker.checkBucket(name, 'a', timeoutMsOf(options));
       if (options.ordered && !isOrdered) throw refused(`bucket ${name} exists and is not ordered`, 'ordered');
       return true;
     } catch (error) {

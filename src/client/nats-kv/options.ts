@@ -186,10 +186,10 @@ export const knownKvOptions = {
   watch: lenientOptions('watch', { ...wrongFilters, ...watchOptions }),
 } satisfies Record<string, KnownOptions>;
 
-/** Throws a `JetStreamApiError` that names the first unknown or mistyped option. */
+/** Returns a copy. Throws a `JetStreamApiError` that names the first unknown or mistyped option. */
 export function checked<Options extends object>(options: Options, known: KnownOptions): Options {
   try {
-    return checkedOptions(options, known);
+    return { ...checkedOptions(options, known) };
   } catch (error) {
     throw isRingraftError(error) ? new JetStreamApiError(error) : error;
   }

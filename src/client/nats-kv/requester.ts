@@ -2,13 +2,15 @@
  * Requests to the NATS API (docs/api.md) with the key in the subject, a form that works for any user with permission
  * for the key.
  */
-import { systemClock, systemRandom } from '../../base/index.js';
+import { type Clock, type Random, systemClock, systemRandom } from '../../base/index.js';
 import {
   errorHeaders,
+  keepsOrderHeader,
   markerHeaders,
   mergedHeaders,
   nodeHeader,
   orderedHeader,
+  rawBatchHeader,
   requestHeaders,
 } from '../../protocol/wire/index.js';
 import type { Payload } from './codecs.js';
@@ -19,10 +21,10 @@ import type { NatsConnection, NatsHeaders } from './types.js';
 /** A node's default timeout. */
 export const usualTimeoutMs = 5000;
 /** The client waits this many times the node's timeout, so that the node's own error can arrive. */
-const timeoutFactor = 1.15;
+export const timeoutFactor = 1.15;
 const discoveryMs = 250;
 const maxSpareHeaders = 16;
-const writes: readonly string[] = ['put', 'del'];
+const writes: readonly string[] = ['put', 'del', 'txn'];
 /** How many times longer than a single-key request each of these operations may take. */
 const timeoutFactors: Readonly<Record<string, number>> = { scan: 2, watch: 2, count: 4 };
 
@@ -42,7 +44,25 @@ export type ApiRequest = {
   readonly lateMs?: number;
   /** The node to address, for an operation that supports it. */
   readonly node?: string | undefined;
+  /** An empty object for the headers. With it, the request is sent without a wait. */
+  readonly headers?: NatsHeaders;
 };
+
+export type BucketKind = { readonly isOrdered: boolean; readonly keepsCallOrder: boolean };
+
+/** The connections of `nats` 2 and 3 have these members too, but a program may pass a wrapper that lacks them. */
+type Connection = NatsConnection & {
+  readonly info?: { readonly max_payload: number } | undefined;
+  flush?(): Promise<void>;
+  closed?(): Promise<unknown>;
+  isClosed?(): boolean;
+};
+
+export function headerEntries(options: NonNullable<ApiRequest['options']>): [string, string][] {
+  const entries: [string, string][] = [];
+  for (const name in options) if (options[name] !== undefined) entries.push([name, String(options[name])]);
+  return entries;
+}
 
 /** A node's response to service discovery. */
 export type Information = {
@@ -61,17 +81,22 @@ export type SendRequest = (question: Omit<ApiRequest, 'bucket'>) => Promise<Answ
 
 /**
  * Sends requests over the program's own NATS connection. Only that connection's package can create header objects, and
- * this module does not know which package it is. So it clears and reuses the header objects of responses, which the
- * program never sees. No object is used by two requests at once.
+ * this module does not know which package it is. So it takes their class from a response. If they are plain objects, it
+ * clears and reuses those of responses, which the program never sees. No object is used by two requests at once.
  */
 export class Requester {
+  readonly resender: Resender;
   private readonly spareHeaders: NatsHeaders[] = [];
+  private headersClass: (new () => NatsHeaders) | undefined;
 
   constructor(
-    readonly connection: NatsConnection,
+    readonly connection: Connection,
     readonly prefix: string,
-    readonly resender = new Resender(systemClock, systemRandom),
-  ) {}
+    readonly clock: Clock = systemClock,
+    readonly random: Random = systemRandom,
+  ) {
+    this.resender = new Resender(clock, random);
+  }
 
   /**
    * Rejects with a `JetStreamApiError` for an error from the store, and with the NATS client's own errors otherwise.
@@ -82,21 +107,23 @@ export class Requester {
     // The request id and the timeout are headers only if the key is in the subject. In a body they are fields.
     const isWrite = writes.includes(operation);
     // Dropping versions takes no request id, and a second copy would find none to count.
-    const hasId = isWrite && key !== undefined && options[markerHeaders.dropBelow] === undefined;
+    const hasId =
+      isWrite && key !== undefined && options[markerHeaders.dropBelow] === undefined && !options[rawBatchHeader];
     const requestId = hasId ? this.resender.requestId() : undefined;
     const all =
       key === undefined
         ? {}
-        : { [requestHeaders.requestId]: requestId, ...options, [requestHeaders.timeoutMs]: timeoutMs };
-    const given = Object.entries({ ...all, [nodeHeader]: node }).filter(([, value]) => value !== undefined);
+        : { [requestHeaders.requestId]: requestId, [requestHeaders.timeoutMs]: timeoutMs, ...options };
+    const given = headerEntries({ ...all, [nodeHeader]: node });
     const headers =
-      given.length === 0 ? {} : { headers: await this.headersWith(given as [string, unknown][], question) };
+      given.length === 0 ? undefined : (question.headers ?? this.newHeaders() ?? (await this.fetchHeaders(question)));
+    for (const [name, value] of given) headers?.set(name, value);
     const subject = [this.prefix, operation, bucket, ...(key === undefined ? [] : [key])].join('.');
     const timeout = (waitMs ?? usualTimeoutMs) * timeoutFactor + lateMs;
     let copies = 0;
     const send = (leftMs: number) => {
       copies++;
-      return this.connection.request(subject, payload, { timeout: leftMs, ...headers });
+      return this.connection.request(subject, payload, { timeout: leftMs, ...(headers && { headers }) });
     };
     const isRepeatable = !isWrite || requestId !== undefined;
     const message = await (waitsForChanges(question)
@@ -124,15 +151,18 @@ export class Requester {
     }
   }
 
-  /** Resolves with whether the bucket is ordered. Rejects if it does not exist or is leaderless, and so has no revisions. */
-  async checkBucket(bucket: string, key: string, timeoutMs: number | undefined): Promise<boolean> {
+  /** Rejects if the bucket does not exist or is leaderless, and so has no revisions. */
+  async checkBucket(bucket: string, key: string, timeoutMs: number | undefined): Promise<BucketKind> {
     const { headers } = await this.ask({ operation: 'exists', bucket, key }, timeoutMs);
-    if (!headers.has(mergedHeaders.context)) return headers.has(orderedHeader);
+    if (!headers.has(mergedHeaders.context))
+      return { isOrdered: headers.has(orderedHeader), keepsCallOrder: headers.has(keepsOrderHeader) };
     throw refused(`bucket ${bucket} is leaderless: its values have no revision. The client of ringraft serves it`);
   }
 
   private readonly keepSpare = (headers: NatsHeaders): void => {
-    if (this.spareHeaders.length < maxSpareHeaders) this.spareHeaders.push(headers);
+    // `Object` declares a parameter, as does any class that needs one.
+    if (headers.constructor?.length === 0) this.headersClass = headers.constructor as new () => NatsHeaders;
+    else if (this.spareHeaders.length < maxSpareHeaders) this.spareHeaders.push(headers);
   };
 
   private taken(headers: NatsHeaders | undefined, keep: (headers: NatsHeaders) => void): ReadonlyMap<string, string> {
@@ -142,21 +172,30 @@ export class Requester {
     return found;
   }
 
-  private async headersWith(
-    given: readonly [string, unknown][],
-    { bucket, key, timeoutMs }: ApiRequest,
-  ): Promise<NatsHeaders> {
-    let headers = this.spareHeaders.pop();
-    if (headers === undefined) {
-      await this.ask({ operation: 'exists', bucket, key: oneKeyOf(key) }, timeoutMs, (received) => {
-        headers = received;
-      });
-    }
-    if (headers === undefined) throw refused(`an answer came without headers: does a stream have ${this.prefix}.>?`);
-    for (const name of headers.keys()) headers.delete(name);
-    for (const [name, value] of given) headers.set(name, String(value));
-    return headers;
+  /** An empty header object, if one is available without a request. */
+  newHeaders(): NatsHeaders | undefined {
+    if (this.headersClass !== undefined) return new this.headersClass();
+    const spare = this.spareHeaders.pop();
+    return spare && cleared(spare);
   }
+
+  async fetchHeaders({
+    bucket,
+    key,
+    timeoutMs,
+  }: Pick<ApiRequest, 'bucket' | 'key' | 'timeoutMs'>): Promise<NatsHeaders> {
+    let headers: NatsHeaders | undefined;
+    await this.ask({ operation: 'exists', bucket, key: oneKeyOf(key) }, timeoutMs, (received) => {
+      headers = received;
+    });
+    if (headers === undefined) throw refused(`an answer came without headers: does a stream have ${this.prefix}.>?`);
+    return cleared(headers);
+  }
+}
+
+function cleared(headers: NatsHeaders): NatsHeaders {
+  for (const name of headers.keys()) headers.delete(name);
+  return headers;
 }
 
 /** A concrete key that matches the pattern, so that a user with permission for the pattern may request it. */

@@ -33,9 +33,14 @@ export class Resender {
     private readonly random: Random,
   ) {}
 
+  /** Whether a request went unanswered recently. */
+  get expectsLoss(): boolean {
+    return this.clock.nowMs() < this.doubtUntilMs;
+  }
+
   /** A new request id, or undefined if no request was lost recently. */
   requestId(): string | undefined {
-    if (this.clock.nowMs() >= this.doubtUntilMs) return undefined;
+    if (!this.expectsLoss) return undefined;
     return Buffer.concat([randomId(this.random), randomId(this.random)]).toString('hex');
   }
 

@@ -9,6 +9,7 @@ import {
   messageOf,
   type NodeId,
   noResponseCodes,
+  notInCluster,
   pause,
   RingraftError,
   systemShardId,
@@ -166,7 +167,7 @@ export class Administration {
     const nodeId = asNodeId(node);
     const { map } = await this.maps.fetch(timeoutMs);
     const found = map.shards.find(({ id }) => id === shard);
-    if (found === undefined) throw new RingraftError('WRONG_SHARD', `cluster ${this.cluster} has no shard ${shard}`);
+    if (found === undefined) throw notInCluster(this.cluster, 'shard', shard);
     const { replicas } = found;
     if (!replicas.some((replica) => replica.nodeId === nodeId)) {
       throw new RingraftError('WRONG_SHARD', `node ${nodeId} holds no replica of shard ${shard}`);
@@ -264,7 +265,7 @@ export class Administration {
   private async leaderOf(shard: number, timeoutMs: number): Promise<NodeId | null | undefined> {
     const { map, leaders } = await this.maps.fetch(timeoutMs);
     const at = map.shards.findIndex(({ id }) => id === shard);
-    if (at < 0) throw new RingraftError('WRONG_SHARD', `cluster ${this.cluster} has no shard ${shard}`);
+    if (at < 0) throw notInCluster(this.cluster, 'shard', shard);
     return leaders[at];
   }
 }

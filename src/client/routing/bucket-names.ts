@@ -3,7 +3,7 @@
  * reused. A node that serves the map may also lag briefly.
  */
 
-import { type Clock, isRingraftError, ownOptions, pause, RingraftError } from '../../base/index.js';
+import { type Clock, isRingraftError, notInCluster, ownOptions, pause, type RingraftError } from '../../base/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { Method, ReadOptions } from '../core/index.js';
 import { isGone } from '../core/index.js';
@@ -74,8 +74,7 @@ export class BucketNames {
   }
 
   notFound(bucket: string): RingraftError {
-    const message = `cluster ${this.parts.cluster} has no bucket ${JSON.stringify(bucket)}`;
-    return new RingraftError('NOT_FOUND', message, { fields: { bucket } });
+    return notInCluster(this.parts.cluster, 'bucket', bucket);
   }
 
   /**

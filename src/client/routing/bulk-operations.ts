@@ -6,11 +6,13 @@ import type { MapBucket, Operation, OperationResult } from '../../protocol/wire/
 import {
   BulkOutcomes,
   type Call,
+  type CallOrder,
   isGone,
   KeyCall,
   type Method,
   methods,
   noOptions,
+  type PutResult,
   placedIn,
   type Settled,
   type TraceSource,
@@ -39,11 +41,11 @@ export class OperationCall<Result = unknown> extends KeyCall {
     readonly target: MapBucket,
     readonly operation: Operation,
     timeoutMs: number,
-    outcomes: BulkOutcomes<Result>,
+    outcomes: Pick<BulkOutcomes<Result>, 'onResult' | 'onError'>,
   ) {
     const { onResult, onError } = outcomes;
     super(method, target.name, operation.key, operation.value, noOptions, timeoutMs, onResult, onError);
-    this.bulk = outcomes;
+    if (outcomes instanceof BulkOutcomes) this.bulk = outcomes;
   }
 
   /** It joins no key's queue: a page has many keys, and replayed versions must be sent in the order given. */
@@ -54,6 +56,14 @@ export class OperationCall<Result = unknown> extends KeyCall {
 
 export class BulkOperations {
   constructor(private readonly deps: BulkOperationsDeps) {}
+
+  /** Runs one placed write, in the order that an application's client has given it. */
+  runOrdered(bucket: MapBucket, operation: Operation, order: CallOrder, timeoutMs: number): Promise<PutResult> {
+    return new Promise((onResult, onError) => {
+      const call = new OperationCall(methods.put, bucket, operation, timeoutMs, { onResult, onError });
+      this.deps.submit(Object.assign(call, order));
+    });
+  }
 
   /** Resolves with the outcomes in the order of the items. The failure of a single item never rejects the call. */
   async run<Item, Result>(

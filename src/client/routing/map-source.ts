@@ -136,10 +136,11 @@ export function parseAnswer<T extends object>({ subject, payload }: BusMessage):
   return parsed as T;
 }
 
-function errorOfBody({ code, message, happened }: Partial<ErrorBody>): RingraftError {
+function errorOfBody({ code, message, happened, missing }: Partial<ErrorBody>): RingraftError {
   const isKnown = code !== undefined && errorCodes.includes(code);
   return new RingraftError(isKnown ? code : 'BAD_REQUEST', message ?? `the node answered error ${String(code)}`, {
     happened: happened === 'unknown' ? 'unknown' : 'no',
+    fields: missing === undefined ? {} : { missing },
   });
 }
 

@@ -25,8 +25,19 @@ import {
   type Version,
   type VersionPage,
 } from '../../protocol/wire/index.js';
-import type { Key, Settled, WriteOptions } from '../core/index.js';
-import { checkedRevision, errorOfOutcome, keyBytes, placedIn, readOperation, writeOperation } from '../core/index.js';
+import {
+  type CallOrder,
+  callOrder,
+  checkedRevision,
+  errorOfOutcome,
+  type Key,
+  keyBytes,
+  placedIn,
+  readOperation,
+  type Settled,
+  type WriteOptions,
+  writeOperation,
+} from '../core/index.js';
 import type { BulkOperations } from './bulk-operations.js';
 import { answerIn, type Submit, stepOperation } from './transactions/steps.js';
 import { readVersionPage, type VersionPagesParts } from './version-pages.js';
@@ -34,7 +45,9 @@ import { readVersionPage, type VersionPagesParts } from './version-pages.js';
 export type OrderedCallsParts = VersionPagesParts & { readonly bulk: BulkOperations; readonly submit: Submit };
 
 /** Unlike elsewhere, `ifRevision` also matches a marker, and 0 does not. */
-export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs' | 'timeoutMs'>;
+export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs' | 'timeoutMs'> & {
+  readonly [callOrder]?: CallOrder;
+};
 
 /** Drops the versions of a key whose revisions are below `below`. More than `maxCount` of them are a CONFLICT. */
 export type Trim = { readonly key: Key; readonly below: number; readonly maxCount?: number };
@@ -107,7 +120,10 @@ export class OrderedCalls {
   /** Writes a value, or a marker whether or not the key exists. Returns the revision. */
   async write(bucket: MapBucket, key: Key, what: Buffer | Mark, options: OrderedWriteOptions): Promise<number> {
     const operation = orderedWriteOperation(bucket, key, what, options);
-    return (await this.parts.submit(operation, options.timeoutMs ?? this.parts.timeoutMs)).revision;
+    const { bulk, submit } = this.parts;
+    const { timeoutMs = this.parts.timeoutMs, [callOrder]: order } = options;
+    return (await (order ? bulk.runOrdered(bucket, operation, order, timeoutMs) : submit(operation, timeoutMs)))
+      .revision;
   }
 
   /** Returns the number of dropped versions for each key. */

@@ -177,7 +177,9 @@ export class ChaosCluster {
     if (this.state.secureDirectory === undefined) return undefined;
     return async (node) => {
       const { config, servers } = this.requestOf(node, timeoutMs);
-      const bus = await connectNats({ ...config?.nats, servers, connectTimeoutMs: timeoutMs }, ['client']);
+      const bus = await connectNats({ ...config?.nats, servers, name: applicationName, connectTimeoutMs: timeoutMs }, [
+        'client',
+      ]);
       return connectRequests(bus, { prefix: 'kv', timeoutMs, ownsBus: true });
     };
   }

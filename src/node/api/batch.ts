@@ -71,7 +71,7 @@ function parseItem(open: () => Fields, timeoutMs: number | undefined): Item | Ri
  * The number of batched operations that weigh as much as one request. They cost a node much less than separate
  * requests.
  */
-const operationsPerRequest = 4;
+export const operationsPerRequest = 4;
 
 /** An invalid operation becomes an error in its position. Throws if the batch as a whole is invalid. */
 export function parseItems(fields: Fields): readonly (Item | RingraftError)[] {

@@ -21,6 +21,8 @@ export type Serving = {
   readonly watches: Pick<Watches, 'ask' | 'shardCount'>;
   readonly beats: Keepalives;
   readonly ranges: RangeReads;
+  /** Whether the cluster's feature level has the order of calls. */
+  readonly keepsCallOrder: () => boolean;
   /** Counts an operation of a streamed batch in the statistics of its own endpoint, which a malformed one lacks. */
   readonly count: (endpoint: string | undefined, tookMs: number, error: RingraftError | undefined) => void;
   /** Set for a request without a reply subject. A batch reports its failed writes here. */

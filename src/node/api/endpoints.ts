@@ -4,7 +4,7 @@
  */
 
 import type { BusMessage } from '../../protocol/transport/index.js';
-import { orderedHeader, streamedHeader } from '../../protocol/wire/index.js';
+import { keepsOrderHeader, orderedHeader, streamedHeader } from '../../protocol/wire/index.js';
 import { prepareBatch } from './batch.js';
 import type { Endpoint, Serving, Work } from './endpoint.js';
 import type { Fields } from './fields.js';
@@ -41,14 +41,17 @@ function prepareOne(
   fields.finish();
   const { name } = operation;
   const { options = {} } = asked;
-  const run = async ({ client, clock, maxPayloadBytes }: Serving): Promise<Answer> => {
+  const run = async ({ client, clock, maxPayloadBytes, keepsCallOrder }: Serving): Promise<Answer> => {
     const key = asked.key as Buffer;
     const freeBytes = maxPayloadBytes - surroundingBytes - maxEscapedBytes * key.length;
     const result = await client.run(bucket, operation.tellsOldValue ? tellingWithin(freeBytes, form, asked) : asked);
     const shown = fittingVersions(operation.show(result, clock.wallMs()), form, freeBytes);
     const answer = keyAnswer(form, { key, ...shown }, operation.answerBody);
-    if (name !== 'exists' || form !== 'raw' || (await client.bucketNamed(bucket)).ordered !== true) return answer;
-    return { ...answer, headers: { ...answer.headers, [orderedHeader]: 'true' } };
+    if (name !== 'exists' || form !== 'raw') return answer;
+    const { ordered, merging } = await client.bucketNamed(bucket);
+    const keepsOrder = merging === undefined && keepsCallOrder();
+    const traits = { ...(ordered && { [orderedHeader]: 'true' }), ...(keepsOrder && { [keepsOrderHeader]: 'true' }) };
+    return { ...answer, headers: { ...answer.headers, ...traits } };
   };
   const marking = markingIn(headers, name, options, fields, form);
   if (marking === undefined) return { weight: 1, run };

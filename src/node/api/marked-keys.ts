@@ -3,7 +3,7 @@
  * key, as JetStream does.
  */
 import { emptyBytes, RingraftError } from '../../base/index.js';
-import { onBucket, type ReadOptions, type WriteOptions } from '../../client/core/index.js';
+import { onBucket, type ReadOptions, type RingraftClient, type WriteOptions } from '../../client/core/index.js';
 import { orderedCallsOf } from '../../client/routing/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
@@ -116,15 +116,20 @@ async function dropVersions(
   return calls.trimKey(bucket, { key, below: Math.min(below, revision + 1) }, timeoutMs);
 }
 
-async function write(serving: Serving, bucket: MapBucket, request: MarkedRequest): Promise<Answer> {
-  const { key, value, isTransient, dropBelow } = request;
+/** Submits the write before it returns, and resolves with its revision. */
+export function writeMarked(client: RingraftClient, bucket: MapBucket, request: MarkedRequest): Promise<number> {
   const { purge, ...options } = request.options;
+  const mark = request.isTransient ? Mark.Transient : purge === true ? Mark.Purge : Mark.Plain;
+  return orderedCallsOf(client).write(bucket, request.key, request.value ?? mark, options);
+}
+
+async function write(serving: Serving, bucket: MapBucket, request: MarkedRequest): Promise<Answer> {
+  const { dropBelow } = request;
   if (dropBelow !== undefined) {
     const count = await dropVersions(serving, bucket, request, dropBelow);
     return { payload: Buffer.from(String(count)), headers: {} };
   }
-  const mark = isTransient ? Mark.Transient : purge === true ? Mark.Purge : Mark.Plain;
-  const revision = await orderedCallsOf(serving.client).write(bucket, key, value ?? mark, options);
+  const revision = await writeMarked(serving.client, bucket, request);
   return { payload: emptyBytes, headers: { [answerHeaders.revision]: String(revision) } };
 }
 
@@ -140,6 +145,6 @@ export async function runMarked(
     if (request.dropBelow !== undefined) throw badRequest(`header ${dropHeader}: bucket ${name} is not ordered`);
     return asUsual();
   });
-  if (answer === undefined) throw new RingraftError('NOT_FOUND', missingKeyMessage);
+  if (answer === undefined) throw new RingraftError('NOT_FOUND', missingKeyMessage, { fields: { missing: 'key' } });
   return answer;
 }

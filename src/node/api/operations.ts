@@ -121,7 +121,7 @@ function missing({ tellsOfMissingKeys, isOfLease }: OperationDescription, answer
   const served = 'served' in answer ? servedAs(answer.served) : {};
   if (tellsOfMissingKeys === true) return { found: false, ...served };
   const message = isOfLease === true ? missingLeaseMessage : missingKeyMessage;
-  throw new RingraftError('NOT_FOUND', message, { fields: { served } });
+  throw new RingraftError('NOT_FOUND', message, { fields: { served, missing: isOfLease === true ? 'lease' : 'key' } });
 }
 
 const timeLeft = ({ expiresAtMs }: KeyFacts, wallMs: number): number =>

@@ -4,13 +4,15 @@
  */
 import { emptyBytes, isRingraftError, repeatedField } from '../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../protocol/transport/index.js';
-import { contentTypeHeader, scopeMark } from '../../protocol/wire/index.js';
-import type { Endpoint } from './endpoint.js';
+import { contentTypeHeader, rawBatchHeader, scopeMark } from '../../protocol/wire/index.js';
+import type { Endpoint, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { JsonBody } from './json-body.js';
 import type { Served } from './long-request.js';
 import { timeoutOf } from './options.js';
 import { ProtobufBody } from './protobuf-body.js';
+import { afterWaiting } from './queue-time.js';
+import { prepareRawBatch } from './raw-batch.js';
 import { RawRequest } from './raw-request.js';
 import type { Form } from './response.js';
 import { prefixInSubject } from './subject-key.js';
@@ -90,4 +92,12 @@ export function fieldsOf(endpoint: Endpoint, target: Target, form: Form, message
       return fields;
     }
   }
+}
+
+/** Parses a request that has been queued for `waitedMs`. Throws BAD_REQUEST, or TIMEOUT if that has used up its time. */
+export function workOf(endpoint: Endpoint, target: Target, form: Form, message: BusMessage, waitedMs: number): Work {
+  if (message.headers?.[rawBatchHeader] !== undefined)
+    return prepareRawBatch(endpoint.name, target.bucket, target.key, message, waitedMs);
+  const fields = afterWaiting(fieldsOf(endpoint, target, form, message), waitedMs);
+  return endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
 }

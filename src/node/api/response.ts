@@ -196,11 +196,15 @@ export function errorFields({ code, message, happened, fields }: RingraftError):
   readonly message: string;
   readonly happened: string;
   readonly scope?: string;
+  readonly missing?: string;
 } & Pick<AnswerFields, 'revision' | 'consistency' | 'stale' | 'stalenessMs'> &
   MergedFields {
-  const { revision, context, scope } = fields;
+  const { revision, context, scope, missing } = fields;
   const served = code === 'NOT_FOUND' ? (fields.served as AnswerFields | undefined) : undefined;
   const shown = { code, message: shortened(message), happened, ...served };
+  // A consistency level already shows that a read has missed its key.
+  if (code === 'NOT_FOUND' && typeof missing === 'string' && served?.consistency === undefined)
+    return { ...shown, missing };
   if (code === 'DENIED' && typeof scope === 'string') return { ...shown, scope };
   if (code !== 'CONFLICT') return shown;
   if (typeof context === 'string') return { ...shown, context };
@@ -213,7 +217,7 @@ export const errorText = ({ code, message }: RingraftError): string => oneLine(`
 /** In every form the headers carry the error. The body is JSON unless the request used protobuf. */
 export function errorAnswer(form: Form, error: RingraftError): Answer & { readonly text: string } {
   const shown = errorFields(error);
-  const { code: _, message: __, happened: ___, scope: ____, ...facts } = shown;
+  const { code: _, message: __, happened: ___, scope: ____, missing: _missing, ...facts } = shown;
   const text = errorText(error);
   const payload =
     form === 'protobuf'

@@ -52,9 +52,8 @@ import { LongRequest, type Received, type Served } from './long-request.js';
 import { forbiddenReplyReason } from './lost-writes.js';
 import { NamedRequests } from './named-requests.js';
 import { PlainRequests } from './plain-requests.js';
-import { afterWaiting } from './queue-time.js';
 import { RangeReads } from './range-reads.js';
-import { fieldsOf, formOf, peek, prefixOf, statedTimeoutOf, type Target, targetOf } from './request.js';
+import { formOf, peek, statedTimeoutOf, type Target, targetOf, workOf } from './request.js';
 import { Responder } from './responder.js';
 import { type Answer, errorAnswer, errorText } from './response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
@@ -117,6 +116,7 @@ class KvService implements Service {
   private readonly beats: Keepalives;
   private readonly leaderless: LeaderlessSubjects;
   private readonly named: NamedRequests;
+  private readonly keepsCallOrder: () => boolean;
   private readonly plain: PlainRequests;
   private readonly subscriptions: BusSubscription[] = [];
   /** Includes the requests that wait for admission. */
@@ -141,6 +141,7 @@ class KvService implements Service {
     this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits, this.responder.queued);
     this.watchAdmission = new WatchAdmission(this.clock, options.waitingLimits ?? waitingLimits, this.responder.queued);
     this.leaderless = new LeaderlessSubjects(options.map);
+    this.keepsCallOrder = () => options.map !== undefined && supports(levelOf(options.map()), 'callOrder');
     this.watches = options.watches;
     this.beats = new Keepalives(bus, this.clock, nodeId, (subject) => this.responder.mayAnswer(subject));
     this.served = endpoints.map((endpoint) => {
@@ -233,6 +234,7 @@ class KvService implements Service {
       watches: this.watches,
       beats: this.beats,
       ranges: this.ranges,
+      keepsCallOrder: this.keepsCallOrder,
       count: this.count,
       onLostWrite:
         replyTo === undefined ? (error) => this.responder.lostWrites.note(subject, errorText(error)) : undefined,
@@ -279,8 +281,7 @@ class KvService implements Service {
     const serving = this.servingFor(received);
     let answer: Promise<Answer>;
     try {
-      const fields = afterWaiting(fieldsOf(endpoint, target, form, message), waitedMs);
-      const work = endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
+      const work = workOf(endpoint, target, form, message, waitedMs);
       ticket.grow(work.weight);
       if ('wait' in work) {
         work.wait(serving, new LongRequest(received, ticket, this.watchAdmission.longPolls, this.onSettled));

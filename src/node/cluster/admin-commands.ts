@@ -9,6 +9,7 @@ import {
   levelFor,
   type NodeId,
   newestFeatureLevel,
+  notInCluster,
   RingraftError,
   supports,
 } from '../../base/index.js';
@@ -39,7 +40,7 @@ export const bad = (message: string): RingraftError => new RingraftError('BAD_RE
 export function nodeOf(map: ClusterMap, id: string): MapNode {
   const node = map.nodes.find((known) => known.id === id);
   if (node !== undefined) return node;
-  throw new RingraftError('NOT_FOUND', `cluster ${map.cluster} has no node ${JSON.stringify(id)}`);
+  throw notInCluster(map.cluster, 'node', id);
 }
 
 export function shardOf(map: ClusterMap, id: number): MapShard {
@@ -47,7 +48,7 @@ export function shardOf(map: ClusterMap, id: number): MapShard {
   if (shard?.isLost === true)
     throw bad(`shard ${id} has no replica since the recovery: \`kvctl cluster recover --empty\` gives it an empty one`);
   if (shard !== undefined) return shard;
-  throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${id}`);
+  throw notInCluster(map.cluster, 'shard', id);
 }
 
 const isToken = (name: unknown): boolean => typeof name === 'string' && tokenPattern.test(name);

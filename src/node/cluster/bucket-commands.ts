@@ -2,7 +2,16 @@
  * Turns admin commands for buckets into drafts of cluster map changes. The functions are pure, and each throws if its
  * command is invalid.
  */
-import { bucketId, type Feature, type IdRange, IdRanges, levelFor, RingraftError, supports } from '../../base/index.js';
+import {
+  bucketId,
+  type Feature,
+  type IdRange,
+  IdRanges,
+  levelFor,
+  notInCluster,
+  RingraftError,
+  supports,
+} from '../../base/index.js';
 import {
   bucketSettingList,
   type ClusterMap,
@@ -31,7 +40,7 @@ type BucketCommand<Op extends string> = Extract<ManagerRequest, { readonly op: O
 export function bucketOf(map: ClusterMap, name: string): MapBucket {
   const bucket = liveBucket(map.buckets, name);
   if (bucket !== undefined) return bucket;
-  throw new RingraftError('NOT_FOUND', `cluster ${map.cluster} has no bucket ${JSON.stringify(name)}`);
+  throw notInCluster(map.cluster, 'bucket', name);
 }
 
 /** Formats the given settings for the change history. */

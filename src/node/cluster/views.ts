@@ -63,8 +63,8 @@ function moveView(shard: MapShard, manager: Manager): MoveView {
   };
 }
 
-/** What will become of the replicas of a node that is not alive, if it stays away. */
-function outlookOf(node: NodeId, map: ClusterMap, watch: NodeWatch): string {
+/** Why the replicas of a node that is not alive cannot be moved, if it stays away. */
+function whyUnmovable(node: NodeId, map: ClusterMap, watch: NodeWatch): string | undefined {
   const isAlive = (id: NodeId): boolean => watch.sightOf(id).state === 'alive';
   if (receivers(map).filter(({ id }) => isAlive(id)).length < map.replication) {
     return 'there is no spare node for its replicas';
@@ -73,11 +73,20 @@ function outlookOf(node: NodeId, map: ClusterMap, watch: NodeWatch): string {
     homes.includes(node) && 2 * homes.filter(isAlive).length <= homes.length;
   if (map.shards.map(replicaNodesOf).some(isStuck))
     return 'its replicas cannot be moved where their shard has no majority';
-  const leftMs = Math.max(0, map.settings.downAfterMs - watch.sightOf(node).forMs);
-  return `its replicas are moved elsewhere in ${Math.ceil(leftMs / 1000)} s`;
+  return undefined;
 }
 
-function problemsOf(map: ClusterMap, watch: NodeWatch): readonly string[] {
+function absenceOf({ id, condition }: NodeView, map: ClusterMap, watch: NodeWatch): Pick<NodeView, 'absence'> {
+  const { state, forMs } = watch.sightOf(id);
+  if (condition === 'down') return { absence: { problem: `${id} is down`, willMove: false } };
+  if (condition !== 'up' || state === 'alive') return {};
+  const obstacle = whyUnmovable(id, map, watch);
+  const leftMs = Math.max(0, map.settings.downAfterMs - forMs);
+  const outlook = obstacle ?? `its replicas are moved elsewhere in ${Math.ceil(leftMs / 1000)} s`;
+  return { absence: { problem: `${id} is ${state}; ${outlook}`, willMove: obstacle === undefined } };
+}
+
+function problemsOf(map: ClusterMap, nodes: readonly NodeView[]): readonly string[] {
   const problems: string[] = [];
   const up = receivers(map);
   const upIds = new Set(up.map(({ id }) => id));
@@ -88,26 +97,22 @@ function problemsOf(map: ClusterMap, watch: NodeWatch): readonly string[] {
         `${map.replication} replicas need as many nodes that are up, there are ${up.length}`,
     );
   }
-  for (const { id, condition } of map.nodes) {
-    const { state } = watch.sightOf(id);
-    if (condition === 'down') problems.push(`${id} is down`);
-    else if (condition === 'up' && state !== 'alive') problems.push(`${id} is ${state}; ${outlookOf(id, map, watch)}`);
-  }
-  return problems;
+  return [...problems, ...nodes.flatMap(({ absence }) => absence?.problem ?? [])];
 }
 
 export function clusterView(manager: Manager, node: NodeId, watch: NodeWatch): ClusterView {
   const { map } = manager;
   const placement = placementView(manager, watch);
+  const nodes = nodeViews(map, watch).map((view) => ({ ...view, ...absenceOf(view, map, watch) }));
   return {
     epoch: map.epoch,
     manager: node,
-    nodes: nodeViews(map, watch),
+    nodes,
     moves: allShards(map)
       .filter(isMoving)
       .map((shard) => moveView(shard, manager)),
     waitingMoves: manager.waitingMoves,
-    problems: [...problemsOf(map, watch), ...placement.problems],
+    problems: [...problemsOf(map, nodes), ...placement.problems],
     placement,
     settings: map.settings,
     ...(supports(levelOf(map), 'loadReports') ? { load: manager.loads.view } : {}),

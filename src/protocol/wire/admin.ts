@@ -309,7 +309,13 @@ export type NodeLevel = {
   readonly prepared: number;
 };
 
-export type ErrorBody = { readonly code: ErrorCode; readonly message: string; readonly happened: Happened };
+export type ErrorBody = {
+  readonly code: ErrorCode;
+  readonly message: string;
+  readonly happened: Happened;
+  /** What does not exist: a bucket, a node or a shard. Nodes up to release 0.3 say so only in the message. */
+  readonly missing?: string;
+};
 
 export type AdminAnswer =
   | ScanSnapshotAnswer

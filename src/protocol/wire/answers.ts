@@ -3,8 +3,13 @@ import type { RingraftError } from '../../base/index.js';
 import type { ErrorBody } from './admin.js';
 import { inParts, maxPartedBytes } from './json-parts.js';
 
-export const errorAnswer = ({ code, message, happened }: RingraftError): { readonly error: ErrorBody } => ({
-  error: { code, message, happened },
+export const errorAnswer = ({
+  code,
+  message,
+  happened,
+  fields: { missing },
+}: RingraftError): { readonly error: ErrorBody } => ({
+  error: { code, message, happened, ...(typeof missing === 'string' && { missing }) },
 });
 
 /**

@@ -53,6 +53,11 @@ export type NodeView = {
   readonly leaving: number;
   /** The number of shards whose preferred leader it is. */
   readonly preferredLeaders: number;
+  /**
+   * Set while the node is away: its entry of `ClusterView.problems`, and whether its replicas will be moved. Absent up to
+   * release 0.3.
+   */
+  readonly absence?: { readonly problem: string; readonly willMove: boolean };
   /** Absent if nothing was ever received from the node. */
   readonly facts?: NodeFacts;
 };

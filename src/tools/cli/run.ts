@@ -19,7 +19,7 @@ import {
 import { Context, type Dependencies, type GlobalArguments } from './frame/context.js';
 import { reportFailure, UsageError } from './frame/failure.js';
 import { globalOptions } from './frame/global-options.js';
-import { hintFor, inOwnTerms } from './frame/habits.js';
+import { hintFor, inOwnTerms, missingCommandMessage } from './frame/habits.js';
 import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
 import { hideOperands, placeOfCommand, restoreIn, restoreOperand, restoreOperands } from './frame/operands.js';
 import { refuseUnclearVariables, withSpelledSwitches } from './frame/switches.js';
@@ -172,7 +172,7 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     wantedNames = names;
   });
   const parser = declared
-    .demandCommand(1, 'kvctl needs a command; see kvctl --help')
+    .demandCommand(1, missingCommandMessage)
     .strict()
     .middleware(({ _: words }) => {
       const typed = words.map((word) => String(restoreOperand(word, operands)));

@@ -139,10 +139,14 @@ function moveNews(move: MoveView, { shards }: ClusterHealth, statuses: readonly 
  * The manager also reports an absent node as text, with the outlook for its replicas. The verdict and `nodeUnwell` say the
  * same, except for the time until the replicas move.
  */
-const repeatsVerdict = (finding: ClusterFinding, silent: readonly NodeId[]): boolean =>
-  finding.type === 'reported' &&
-  silent.some((id) => finding.text.startsWith(`${id} is `)) &&
-  !finding.text.includes('are moved elsewhere in');
+function repeatsVerdict(finding: ClusterFinding, silent: readonly NodeId[], { nodes }: ClusterView): boolean {
+  if (finding.type !== 'reported') return false;
+  const { text } = finding;
+  if (nodes.some(({ absence }) => absence !== undefined))
+    return nodes.some(({ id, absence }) => silent.includes(id) && absence?.problem === text && !absence.willMove);
+  // A manager up to release 0.3 sends only the text.
+  return silent.some((id) => text.startsWith(`${id} is `)) && !text.includes('are moved elsewhere in');
+}
 
 function findingsOf(seen: Seen, health: ClusterHealth, words: FormatFinding): readonly Finding[] {
   const { map, nodes, view, wallMs } = seen;
@@ -150,8 +154,9 @@ function findingsOf(seen: Seen, health: ClusterHealth, words: FormatFinding): re
   const silent = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
   const recovery = [...judgeMajorities(health, silent), ...judgeRecovery(map, wallMs)];
   const backup = judgeBackup(lastBackupOf(nodes.map(({ status }) => status)));
-  const ofManager = view === undefined ? [] : judgeCluster(view, unled);
-  const found = [...ofManager.filter((one) => !repeatsVerdict(one, silent)), ...judgeNodes(nodes, view), ...backup];
+  const ofManager =
+    view === undefined ? [] : judgeCluster(view, unled).filter((one) => !repeatsVerdict(one, silent, view));
+  const found = [...ofManager, ...judgeNodes(nodes, view), ...backup];
   const told = [...recovery, ...judgeReplicas(health), ...found].map(
     (one): Finding => ({ severity: one.severity, text: words(one) }),
   );

@@ -77,7 +77,9 @@ export function parseSettings(
       if (text !== undefined) settings[name] = parseSetting(setting, text, flag);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      throw wrongField(name, error.message.startsWith(flag) ? error.message : `${flag}: ${error.message}`);
+      // The parsers of these two kinds do not name the setting.
+      const isUnnamed = setting.kind === 'duration' || setting.kind === 'size';
+      throw wrongField(name, isUnnamed ? `${flag}: ${error.message}` : error.message);
     }
   }
   return settings;

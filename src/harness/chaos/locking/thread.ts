@@ -9,7 +9,7 @@ import type { ContenderPorts, ContenderWork, Contending, LockEvent, Use, UseAnsw
 export type ContenderAddress = {
   readonly servers: readonly string[];
   /** The file with the login, if the cluster is secured. */
-  readonly config: string | undefined;
+  readonly config?: string | undefined;
   readonly cluster: string;
   readonly bucket: string;
   readonly timeoutMs: number;

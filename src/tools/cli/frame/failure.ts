@@ -1,18 +1,19 @@
 /** Turns the failure of a command into an error message and an exit code. */
-import { isDiskFullError, isRingraftError, messageOf } from '../../../base/index.js';
+import { isDiskFullError, isRingraftError, messageOf, type RingraftError } from '../../../base/index.js';
 import { exitCodeOf, exitCodes, type Io, inLines, json } from '../../terminal/index.js';
-import { withExplainedDenial } from './denials.js';
+import { deniedBucketOf, withExplainedDenial } from './denials.js';
 
 export class UsageError extends Error {}
 
 /**
- * If the message reports an unknown bucket, node or shard without listing the existing ones, suggests the command that
- * lists them. An application that is denied the bucket `default` has probably not named its own.
+ * For an unknown bucket, node or shard, suggests the command that lists the existing ones. An application that is denied
+ * the bucket `default` has probably not named its own.
  */
-function adviceFor(message: string): string {
-  if (/the publish to [^.\s]+\.[a-z-]+\.default(?![\w-])/.test(message)) return '; -b NAME chooses another bucket';
-  const [, kind] = /has no (bucket|node|shard) \S+$/.exec(message) ?? [];
-  return kind === undefined ? '' : `; \`kvctl ${kind} ls\` lists those there are`;
+function adviceFor(error: RingraftError): string {
+  if (deniedBucketOf(error) === 'default') return '; -b NAME chooses another bucket';
+  // Nodes up to release 0.3 say what is missing only in the message.
+  const kind = error.fields.missing ?? /^cluster \S+ has no (\w+) \S+$/.exec(error.message)?.[1];
+  return kind === 'bucket' || kind === 'node' || kind === 'shard' ? `; \`kvctl ${kind} ls\` lists those there are` : '';
 }
 
 const refusals: Readonly<Record<string, string>> = {
@@ -38,13 +39,13 @@ export function reportFailure(error: unknown, io: Io, wantsJson: boolean): numbe
   if (io.signal.aborted) return exitCodes.interrupted;
   if (isRingraftError(error)) {
     const { code, happened } = error;
-    const message = code === 'DENIED' ? withExplainedDenial(error.message) : error.message;
+    const message = withExplainedDenial(error);
     // With `isPartlyStored`, the failed step of an import certainly had no effect; `happened` is `unknown` only because
     // of the import's earlier writes.
     const effect = error.fields.isPartlyStored === true ? 'what was stored stays' : 'it may have happened, or may yet';
     const outcome = happened === 'unknown' ? ` (${effect})` : '';
     if (wantsJson) io.err.write(json({ error: { code, message, happened } }));
-    else io.err.write(`kvctl: ${code}: ${inLines(message)}${outcome}${adviceFor(error.message)}\n`);
+    else io.err.write(`kvctl: ${code}: ${inLines(message)}${outcome}${adviceFor(error)}\n`);
     return exitCodeOf(error);
   }
   if (error instanceof UsageError || (error as Error).name === 'YError') {

@@ -56,13 +56,16 @@ const surplusHints: Readonly<Record<string, string>> = {
   exists: 'exists takes one key: mget reads several',
 };
 
+/** yargs identifies a usage error only by its text, and takes this one from us. */
+export const missingCommandMessage = 'kvctl needs a command; see kvctl --help';
+
 /** Returns what to type instead, for a usage error of yargs about these words, or undefined if nothing is known. */
 export function hintFor(message: string, words: readonly string[]): string | undefined {
   const command = words[placeOfCommand(words)] ?? '';
   const unknown = /^Unknown arguments?: (.*)/.exec(message)?.[1]?.split(', ') ?? [];
   const options = words.filter((word) => word.startsWith('-')).map((word) => word.split('=', 1)[0] as string);
   const isRefused = (option: string): boolean =>
-    message.startsWith('kvctl needs a command') || unknown.includes(option.replace(/^-+/, ''));
+    message === missingCommandMessage || unknown.includes(option.replace(/^-+/, ''));
   const foreign = options.find((option) => Object.hasOwn(otherOptions, option) && isRefused(option));
   if (foreign !== undefined) return otherOptions[foreign];
   if (message.endsWith('following: prefix')) return `the prefix follows the option: kvctl ${command} --prefix PREFIX`;

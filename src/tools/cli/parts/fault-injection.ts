@@ -1,5 +1,5 @@
 /** Shared code of the `kvctl fault` commands: injects a fault, reports it and heals it. */
-import { formatDuration, RingraftError } from '../../../base/index.js';
+import { formatDuration, notInCluster, RingraftError } from '../../../base/index.js';
 import { parseDuration } from '../../../base/text/index.js';
 import { type FaultSpec, type FaultTarget, type Injection, injectFault, removeFault } from '../../faults/index.js';
 import { mapWithLeaders } from '../../health/index.js';
@@ -25,7 +25,7 @@ export async function nodeMeant(context: Context, word: string): Promise<string>
   if (shard === undefined) return word;
   const { map, leaders } = await mapWithLeaders(await context.connect(), context.timeoutMs);
   const at = map.shards.findIndex(({ id }) => id === shard);
-  if (at < 0) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${shard}`);
+  if (at < 0) throw notInCluster(map.cluster, 'shard', shard);
   const leader = leaders[at] ?? null;
   if (leader === null) throw new RingraftError('NO_LEADER', `shard ${shard} has no leader at the moment`);
   return leader;

@@ -155,12 +155,14 @@ test('one object of options serves several calls, which warn about what they ign
 
 test("a bucket's timeout limits every request", async (t) => {
   const { kvm, sent } = scripted();
-  const kv = await kvm.create('b', { timeout: 100 });
+  const kv = await kvm.create('b', { timeout: 100_000 });
   await kv.put('k', 'v');
   await kv.destroy();
-  t.deepEqual(
-    sent.map(({ timeout }) => Math.round(Number(timeout))),
-    [115, 115, 115, 100],
+  const [check, ...others] = sent.map(({ timeout }) => Math.round(Number(timeout)));
+  t.deepEqual([check, others.pop(), others.length], [115_000, 100_000, 2]);
+  t.true(
+    others.every((timeout) => timeout <= 115_000 && timeout > 5750),
+    'the put and its check share one timeout',
   );
 });
 

@@ -31,7 +31,7 @@ function lossy() {
         resolve({ data: Buffer.from('{"error":{"code":"BUSY","happened":"no"}}'), headers: headersOf(headers) });
       }),
   };
-  const asker = new Requester(connection, 'kv', new Resender(clock, seededRandom(1)));
+  const asker = new Requester(connection, 'kv', clock, seededRandom(1));
   return { ids, ask: (operation: string, key = 'k') => clock.until(asker.ask({ operation, bucket: 'b', key })) };
 }
 

@@ -94,6 +94,8 @@ test('a not-found error suggests the command that lists what exists', async (t) 
     const { err } = await kvctl(['get', 'k'], { client });
     t.is(err, `kvctl: ${code}: cluster demo has no ${missing}; \`kvctl ${command}\` lists those there are\n`);
   }
+  client.failure = new RingraftError('NOT_FOUND', 'any text', { fields: { missing: 'bucket' } });
+  t.regex((await kvctl(['get', 'k'], { client })).err, /any text; `kvctl bucket ls`/);
 });
 
 test('a file that cannot be used is named, with the reason in words', async (t) => {

@@ -75,6 +75,15 @@ test("the manager's reports are left out where they repeat the verdict", (t) => 
   t.deepEqual(['n3 is dead; its replicas are moved elsewhere in 9 s', 'n2 is down'].map(countOf), [1, 1]);
 });
 
+test('a manager that describes an absence is believed, whatever its text', (t) => {
+  const isShown = (willMove: boolean): boolean => {
+    const absent = aNodeView('n3', { liveness: 'dead', absence: { problem: 'any text', willMove } });
+    const view = { ...aView([...threeNodes().slice(0, 2), absent]), problems: ['any text'] };
+    return news({ view, nodes: [up('n1'), up('n2'), down('n3')] }).findings.some(({ text }) => text === 'reported');
+  };
+  t.deepEqual([false, true].map(isShown), [false, true]);
+});
+
 test('there is a summary even without a manager', (t) => {
   const { sentence, manager, findings } = news({ view: undefined, nodes: [up('n1'), up('n2'), down('n3')] });
   t.regex(sentence, /^Degraded: n3 is down\./);

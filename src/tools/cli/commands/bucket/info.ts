@@ -1,5 +1,5 @@
 /** kvctl bucket info: shows a bucket's settings and size, the build progress of its indexes, and whether its replicas match. */
-import { isRingraftError, RingraftError } from '../../../../base/index.js';
+import { isRingraftError, notInCluster, RingraftError } from '../../../../base/index.js';
 import { measureBucket, measureCurrentValues } from '../../../../client/admin/index.js';
 import { type ClusterMap, liveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
 import { bucketUsageOf, fetchComparisons, indexProgress, replicasOfBucket, survey } from '../../../health/index.js';
@@ -34,8 +34,7 @@ async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Pro
   };
 }
 
-const noBucket = ({ cluster }: Context, name: string): RingraftError =>
-  new RingraftError('NOT_FOUND', `cluster ${cluster} has no bucket ${JSON.stringify(name)}`);
+const noBucket = ({ cluster }: Context, name: string): RingraftError => notInCluster(cluster, 'bucket', name);
 
 /** An application learns the settings and the size. Quota usage, index progress and replicas are in the nodes' statuses. */
 async function showToApplication(context: Context, application: ApplicationConnection, name: string): Promise<void> {

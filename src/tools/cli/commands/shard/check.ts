@@ -1,5 +1,5 @@
 /** kvctl shard check: starts a consistency check of the replicas of shards, and waits for the result. */
-import { RingraftError, type ShardId } from '../../../../base/index.js';
+import { notInCluster, type ShardId } from '../../../../base/index.js';
 import { listed, parseDuration, parseId } from '../../../../base/text/index.js';
 import {
   allShards,
@@ -19,7 +19,7 @@ import { differenceText } from '../../parts/replica-differences.js';
 function shardsAsked(map: ClusterMap, asked: readonly number[]): readonly MapShard[] {
   const shards = allShards(map);
   const unknown = asked.find((id) => !shards.some((shard) => shard.id === id));
-  if (unknown !== undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${unknown}`);
+  if (unknown !== undefined) throw notInCluster(map.cluster, 'shard', unknown);
   return asked.length === 0 ? shards : shards.filter(({ id }) => asked.includes(id));
 }
 

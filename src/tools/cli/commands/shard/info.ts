@@ -1,5 +1,5 @@
 /** kvctl shard info: shows the Raft state of every replica of one shard, side by side. */
-import { type ReplicaId, RingraftError } from '../../../../base/index.js';
+import { notInCluster, type ReplicaId } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
 import { allShards, type ShardDetail, type ShardStatus } from '../../../../protocol/wire/index.js';
 import { judgeShard, leaderAmong, memberOf, replicaOf, type SeenReplica, survey } from '../../../health/index.js';
@@ -117,7 +117,7 @@ export const info: Command = {
     const client = await context.connect();
     const { map } = await client.map(timeoutMs);
     const shard = allShards(map).find((each) => each.id === id);
-    if (shard === undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${id}`);
+    if (shard === undefined) throw notInCluster(map.cluster, 'shard', id);
     const ids = map.nodes.map((node) => node.id);
     const placed = new Set(shard.replicas.map(({ nodeId }) => nodeId));
     const { leaving } = shard;

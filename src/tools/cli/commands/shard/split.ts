@@ -1,5 +1,5 @@
 /** kvctl shard split: turns the upper part of a shard's range into a new shard. */
-import { RingraftError } from '../../../../base/index.js';
+import { notInCluster } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
 import { fetchMap, order, waitUntil } from '../../../../client/admin/index.js';
 import { allShards, type MapShard, middleOf } from '../../../../protocol/wire/index.js';
@@ -28,7 +28,7 @@ export const split: Command = {
     const client = await context.connect();
     const map = await fetchMap(client, timeoutMs);
     const whole = allShards(map).find(({ id }) => id === shard);
-    if (whole === undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${shard}`);
+    if (whole === undefined) throw notInCluster(map.cluster, 'shard', shard);
     const at = given ?? middleOf(whole);
     const epoch = await order(client, { op: 'split', shard, at }, timeoutMs);
     let half: MapShard | undefined;

@@ -1,5 +1,5 @@
 /** kvctl shard transfer-leader: transfers the Raft leadership of a shard to another replica. */
-import { RingraftError, systemShardId } from '../../../../base/index.js';
+import { notInCluster, RingraftError, systemShardId } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { MapShard } from '../../../../protocol/wire/index.js';
@@ -50,7 +50,7 @@ export const transferLeader: Command = {
     const { map, leaders } = await client.map(timeoutMs);
     const at = map.shards.findIndex(({ id }) => id === shard);
     const found = shard === systemShardId ? map.system : map.shards[at];
-    if (found === undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${shard}`);
+    if (found === undefined) throw notInCluster(map.cluster, 'shard', shard);
     if (!map.nodes.some(({ id }) => id === to)) {
       const ids = map.nodes.map(({ id }) => id).join(', ');
       throw new RingraftError('BAD_REQUEST', `cluster ${map.cluster} has no node ${to}; it has ${ids}`);

@@ -1,0 +1,36 @@
+/** What an opened bucket knows of the cluster's bucket with its name. */
+import { isMissingKey, isStoreError } from './errors.js';
+import type { BucketKind, Requester } from './requester.js';
+
+/** A cluster that keeps no order is checked again at this interval, because it may have been upgraded. */
+const recheckIntervalMs = 10_000;
+
+export class BucketBinding {
+  /** Undefined until the bucket is checked, and again once it was found missing. */
+  kind: BucketKind | undefined;
+  private checkedMs = 0;
+
+  constructor(
+    readonly requester: Requester,
+    readonly name: string,
+  ) {}
+
+  get needsCheck(): boolean {
+    if (this.kind === undefined) return true;
+    return !this.kind.keepsCallOrder && this.requester.clock.nowMs() >= this.checkedMs + recheckIntervalMs;
+  }
+
+  /**
+   * Checks that the bucket exists and has revisions, which an unconditional write would not detect. Calls on different keys
+   * share no check: NATS may deny one key, or its shard may be down.
+   */
+  async check(key: string, timeoutMs: number | undefined): Promise<BucketKind> {
+    this.checkedMs = this.requester.clock.nowMs();
+    this.kind = await this.requester.checkBucket(this.name, key, timeoutMs);
+    return this.kind;
+  }
+
+  onError(error: unknown): void {
+    if (isStoreError(error, 'NOT_FOUND') && !isMissingKey(error)) this.kind = undefined;
+  }
+}

@@ -1,0 +1,254 @@
+/**
+ * Runs the calls that have their turn on one key, in order. Consecutive writes travel as one raw batch.
+ *
+ * All calls of a turn were made before any of them is sent. So once a get has been served, each later one may take effect
+ * directly after the last successful call, and its result follows from that call without a request.
+ *
+ * Invariants:
+ * 1. Each call is settled by its deadline, and is not sent after it.
+ * 2. The writes that follow one with an unknown outcome ask for a fence.
+ * 3. A batch is never resent: a late copy could apply a write that had failed, after its successors.
+ */
+import { emptyBytes, highest, lowest, RingraftError, type Timer } from '../../base/index.js';
+import {
+  answerHeaders,
+  encodeRawBatch,
+  markerHeaders,
+  orderHeader,
+  orderText,
+  type RawWrite,
+  type RawWriteResult,
+  rawBatchHeader,
+  requestHeaders,
+} from '../../protocol/wire/index.js';
+import type { BucketBinding } from './bucket-binding.js';
+import { errorOf, isMissingKey, isPublishDenied } from './errors.js';
+import type { KvCall } from './kv-call.js';
+import {
+  type Answer,
+  type BucketKind,
+  headerEntries,
+  type Requester,
+  textOf,
+  timeoutFactor,
+  usualTimeoutMs,
+} from './requester.js';
+import type { NatsHeaders } from './types.js';
+
+/** Up to this many calls are sent one after the other where a batch is impossible or might be lost. */
+const maxSerialCalls = 8;
+/** Covers the headers of a write in a batch, or its error in the response. */
+const bytesPerWrite = 1024;
+const defaultMaxPayloadBytes = 1024 * 1024;
+/** A call that has waited longer tells the node its timeout, even if that is the default. */
+const negligibleWaitMs = 100;
+const minExpiryIntervalMs = 5;
+
+const hasOption = ({ request }: KvCall, header: string): boolean => request.options[header] !== undefined;
+
+const copyOf = (response: Answer | null): Answer | null =>
+  response && { ...response, data: new Uint8Array(response.data) };
+
+export class KeyTurn {
+  private readonly bucket: BucketBinding;
+  private readonly requester: Requester;
+  private readonly key: string;
+  private kind: BucketKind | undefined;
+  /** What a get would return at this point of the turn, if that is known. */
+  private current: Answer | null | undefined;
+  private needsFence = false;
+  /** Whether puts and deletes may share a batch, which takes the subject of transactions. */
+  private mayMix = true;
+  private timer: Timer | undefined;
+
+  /** `calls` shrinks to those that are not settled. */
+  constructor(private calls: readonly KvCall[]) {
+    const { bucket, request } = calls[0] as KvCall;
+    this.bucket = bucket;
+    this.requester = bucket.requester;
+    this.key = request.key;
+  }
+
+  /** Never rejects. If it can, it sends its first request before it returns, so that a `flush` of the program covers it. */
+  async run(): Promise<void> {
+    const { bucket, key } = this;
+    // A single call needs no timer, because each of its requests ends at its deadline.
+    if (this.calls.length > 1) this.watchDeadlines();
+    try {
+      this.kind = bucket.needsCheck ? await bucket.check(key, this.nodeTimeMs(this.calls)) : bucket.kind;
+      while (this.expire()) await this.sendNext();
+    } catch (error) {
+      for (const call of this.calls) call.failWith(error);
+    }
+    this.timer?.cancel();
+  }
+
+  private watchDeadlines(): void {
+    const { clock } = this.requester;
+    const leftMs = lowest(this.calls.map(({ deadlineMs }) => deadlineMs)) - clock.nowMs();
+    this.timer = clock.after(Math.max(minExpiryIntervalMs, leftMs), () => {
+      if (this.expire()) this.watchDeadlines();
+    });
+  }
+
+  /** Fails the calls whose time is up. Returns whether any call remains. */
+  private expire(): boolean {
+    const nowMs = this.requester.clock.nowMs();
+    this.calls = this.calls.filter((call) => this.isLive(call, nowMs));
+    return this.calls.length > 0;
+  }
+
+  private isLive(call: KvCall, nowMs = this.requester.clock.nowMs()): boolean {
+    if (!call.isSettled && nowMs >= call.deadlineMs) {
+      const { happened, timeoutMs } = call;
+      call.fail(new RingraftError('TIMEOUT', `no response within ${Math.round(timeoutMs)} ms`, { happened }));
+    }
+    return !call.isSettled;
+  }
+
+  /** The node's share of the longest time that any of the calls has left. */
+  private nodeTimeMs(calls: readonly KvCall[]): number {
+    const leftMs = highest(calls.map(({ deadlineMs }) => deadlineMs)) - this.requester.clock.nowMs();
+    return Math.max(1, Math.round(leftMs / timeoutFactor));
+  }
+
+  private sendNext(): Promise<unknown> | undefined {
+    const { calls } = this;
+    const first = calls[0] as KvCall;
+    const isShort = calls.length <= maxSerialCalls;
+    if (this.current !== undefined && this.isDerivable(first)) return void first.succeed(copyOf(this.current));
+    if (!this.kind?.keepsCallOrder && !isShort) {
+      // One round trip for each call would be too slow. The last write waits for the others, and so prevails.
+      const lastWriteAt = calls.findLastIndex(({ isWrite }) => isWrite);
+      if (lastWriteAt > 0) return this.sendTogether(calls.slice(0, lastWriteAt));
+    }
+    if (!first.isWrite && !this.isDerivable(first)) {
+      const writeAt = calls.findIndex(({ isWrite }) => isWrite);
+      return this.sendTogether(writeAt < 0 ? calls : calls.slice(0, writeAt));
+    }
+    const mayBatch = first.isWrite && this.kind?.keepsCallOrder && !(isShort && this.requester.resender.expectsLoss);
+    const batch = mayBatch ? this.nextBatch() : [];
+    return batch.length > 1 ? this.sendBatch(batch) : this.sendOne(first);
+  }
+
+  /** A get in an ordered bucket also reports the time of the write, which the write's response lacks. */
+  private isDerivable(call: KvCall): boolean {
+    return !call.isWrite && !this.kind?.isOrdered && !hasOption(call, requestHeaders.atRevision);
+  }
+
+  /** The writes that fit one request, and the gets between them that need none. */
+  private nextBatch(): readonly KvCall[] {
+    const { operation } = (this.calls[0] as KvCall).request;
+    let freeBytes = (this.requester.connection.info?.max_payload ?? defaultMaxPayloadBytes) - bytesPerWrite;
+    let isCurrentKnown = this.current !== undefined;
+    let mayMix = this.mayMix;
+    let isMixed = false;
+    const end = this.calls.findIndex((call) => {
+      if (!call.isWrite) return !(isCurrentKnown && this.isDerivable(call));
+      isCurrentKnown &&= !hasOption(call, requestHeaders.expectedRevision);
+      mayMix &&= !hasOption(call, requestHeaders.purge);
+      isMixed ||= call.request.operation !== operation;
+      freeBytes -= call.request.payload.length + bytesPerWrite;
+      return freeBytes < 0 || (isMixed && !mayMix);
+    });
+    return end < 0 ? this.calls : this.calls.slice(0, end);
+  }
+
+  private fetchHeaders(calls: readonly KvCall[]): Promise<NatsHeaders> {
+    return this.requester.fetchHeaders({ bucket: this.bucket.name, key: this.key, timeoutMs: this.nodeTimeMs(calls) });
+  }
+
+  /** Marks the call as sent, and returns its headers. */
+  private begin(call: KvCall): KvCall['request']['options'] {
+    const { options, markers, timeoutMs } = call.request;
+    const leftMs = this.nodeTimeMs([call]);
+    if (call.isWrite) {
+      call.happened = 'unknown';
+      call.needsFence ||= this.needsFence;
+    }
+    return {
+      ...options,
+      [markerHeaders.markers]: this.kind?.isOrdered ? markers : undefined,
+      [orderHeader]: call.isWrite && this.kind?.keepsCallOrder ? orderText([call]) : undefined,
+      [requestHeaders.timeoutMs]:
+        timeoutMs === undefined && leftMs > usualTimeoutMs - negligibleWaitMs ? undefined : leftMs,
+    };
+  }
+
+  private async sendTogether(calls: readonly KvCall[]): Promise<void> {
+    await Promise.all(calls.map((call) => this.sendOne(call)));
+    this.current = undefined;
+  }
+
+  private async sendOne(call: KvCall): Promise<void> {
+    const { requester, key } = this;
+    const { operation, payload } = call.request;
+    try {
+      const headers = requester.newHeaders() ?? (await this.fetchHeaders([call]));
+      if (!this.isLive(call)) return;
+      const request = { operation, bucket: this.bucket.name, key, payload, headers, options: this.begin(call) };
+      this.succeed(call, await requester.ask(request, this.nodeTimeMs([call])));
+    } catch (error) {
+      if (!call.isWrite && isMissingKey(error)) this.succeed(call, null);
+      else this.fail(call, error);
+    }
+  }
+
+  private async sendBatch(calls: readonly KvCall[]): Promise<void> {
+    const { requester, key } = this;
+    const headers = requester.newHeaders() ?? (await this.fetchHeaders(this.calls));
+    const writes = calls.filter((call) => call.isWrite && this.isLive(call));
+    if (writes.length === 0) return;
+    const list = writes.map((call): RawWrite => {
+      const { operation, payload } = call.request;
+      return { op: operation as RawWrite['op'], headers: Object.fromEntries(headerEntries(this.begin(call))), payload };
+    });
+    const { op } = list[0] as RawWrite;
+    const operation = list.every((write) => write.op === op) ? op : 'txn';
+    const request = { operation, bucket: this.bucket.name, key, headers, options: { [rawBatchHeader]: true } };
+    try {
+      const { data } = await requester.ask({ ...request, payload: encodeRawBatch(list) }, this.nodeTimeMs(writes));
+      this.settleBatch(calls, writes, JSON.parse(textOf(data)) as readonly RawWriteResult[]);
+    } catch (error) {
+      if (operation === 'txn' && isPublishDenied(error)) {
+        this.mayMix = false;
+        for (const call of writes) call.happened = 'no';
+        return;
+      }
+      // A get that was sent now could see a write that was called after it.
+      for (const call of calls) {
+        if (call.isWrite) this.fail(call, error);
+        else call.succeed(copyOf(this.current ?? null));
+      }
+    }
+  }
+
+  private settleBatch(calls: readonly KvCall[], writes: readonly KvCall[], results: readonly RawWriteResult[]): void {
+    if (results.length !== writes.length)
+      throw errorOf({ message: 'invalid response to a batch', happened: 'unknown' });
+    let at = 0;
+    for (const call of calls) {
+      if (!call.isWrite) call.succeed(copyOf(this.current ?? null));
+      if (call !== writes[at]) continue;
+      const result = results[at++] as RawWriteResult;
+      if ('error' in result) this.fail(call, errorOf(result.error));
+      else this.succeed(call, { data: emptyBytes, headers: new Map([[answerHeaders.revision, `${result.revision}`]]) });
+    }
+  }
+
+  private succeed(call: KvCall, response: Answer | null): void {
+    const { operation, payload } = call.request;
+    if (this.calls.length > 1 && this.isDerivable(call)) this.current = copyOf(response);
+    else if (call.isWrite && this.current !== undefined)
+      this.current = operation === 'put' && response !== null ? { ...response, data: payload } : null;
+    if (call.needsFence) this.needsFence = false;
+    call.succeed(response);
+  }
+
+  private fail(call: KvCall, error: unknown): void {
+    call.failWith(error);
+    this.needsFence ||= call.happened === 'unknown';
+    // A failed condition may have seen another client's write.
+    if (hasOption(call, requestHeaders.expectedRevision)) this.current = undefined;
+  }
+}

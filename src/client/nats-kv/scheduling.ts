@@ -1,0 +1,41 @@
+/** One scheduler for each NATS connection, so that all its buckets and `Kvm` objects agree on the order of calls. */
+import { CallScheduler, type Turn } from '../core/index.js';
+import { KeyTurn } from './key-turn.js';
+import type { KvCall } from './kv-call.js';
+import type { Requester } from './requester.js';
+import type { NatsConnection } from './types.js';
+
+/** What a node admits without queueing. */
+const maxInFlight = 1024;
+
+const schedulers = new WeakMap<NatsConnection, CallScheduler>();
+
+const dispatch = (turn: Turn): void => void new KeyTurn((Array.isArray(turn) ? turn : [turn]) as KvCall[]).run();
+
+function newScheduler({ connection, clock, random }: Requester): CallScheduler {
+  const scheduler = new CallScheduler({
+    clock,
+    random,
+    maxInFlight,
+    maxBulkInFlight: maxInFlight,
+    dispatch,
+    flush: async () => connection.flush?.(),
+    // The NATS clients report a lost connection only as an event.
+    isConnected: () => true,
+  });
+  // The NATS client itself fails the requests in flight.
+  const close = (): void => scheduler.close();
+  connection.closed?.().then(close, close);
+  schedulers.set(connection, scheduler);
+  return scheduler;
+}
+
+export function submit(call: KvCall): void {
+  const { requester } = call.bucket;
+  const { connection, clock } = requester;
+  if (connection.isClosed?.() === true) {
+    // The request fails at once, with the NATS client's own error.
+    call.deadlineMs = clock.nowMs() + call.timeoutMs;
+    dispatch(call);
+  } else (schedulers.get(connection) ?? newScheduler(requester)).submit(call);
+}

@@ -6,7 +6,7 @@
 // the time of a kvctl command, and a third of a second at every node start. Our own code loses only its white space,
 // so stack traces keep our names. There are no source maps, which would cost memory and time in every node.
 import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
+import { createRequire, isBuiltin } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build, transform } from 'esbuild';
@@ -70,6 +70,23 @@ const openTelemetry = {
   },
 };
 
+/**
+ * `nats` is CommonJS, and a program that is bundled as an ES module has no `require`. So its Node.js modules become
+ * static imports. Its JetStream client, services and signing code are left out: they are unused, and slow to load.
+ */
+const natsPackage = {
+  name: 'nats-package',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^[a-z/]+$|^nkeys\.js$|\/jetstream\/|^\.\/service(client)?$/ }, ({ path, importer }) => {
+      if (!/node_modules[\\/]nats[\\/]/.test(importer)) return undefined;
+      return { path: isBuiltin(path) ? path : 'unused', namespace: 'nats-import' };
+    });
+    onLoad({ filter: /./, namespace: 'nats-import' }, ({ path }) => ({
+      contents: isBuiltin(path) ? `export * from 'node:${path}';` : '',
+    }));
+  },
+};
+
 /** npm installs a separate copy of the same tslib for a dozen packages. A bundle gets one copy per version. */
 const oneTslib = {
   name: 'one-tslib',
@@ -116,7 +133,7 @@ async function bundle(name, entryPoints, external, options = {}) {
     format: 'esm',
     target: 'node20',
     external,
-    plugins: [s3Sdk, openTelemetry, oneTslib, declarations, bindings, sharedSettings],
+    plugins: [s3Sdk, openTelemetry, oneTslib, natsPackage, declarations, bindings, sharedSettings],
     logLevel: 'error',
     metafile: true,
     ...compact,
@@ -190,6 +207,7 @@ const library = await bundle(
   { banner: {} },
 );
 await compactChunk(library, 'config');
+for (const bundled of [programs, library]) await compactChunk(bundled, 'nats-package');
 // The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code
 // imports bowser. The bundle has none of our names, so it is minified.
 await bundle('s3', { sdk: 'dist/src/tools/backup-targets/s3-sdk.js' }, ['bowser'], {

@@ -398,14 +398,20 @@ export const roots = {
  * The adapter factories with their modules, and the only files outside those modules that may import them. Tests may
  * too.
  */
-export const builders = { connectNats: 'protocol/transport', openEngine: 'storage/engine', nodeDisk: 'storage/wal' };
+export const builders = {
+  connectNats: 'protocol/transport',
+  connectWire: 'protocol/transport',
+  borrowConnection: 'protocol/transport',
+  openEngine: 'storage/engine',
+  nodeDisk: 'storage/wal',
+};
 export const builderUsers =
   /^src\/(index|node\/run-node|tools\/(faults|test-supervisor)\/main|client\/(connection|sdk)\/connect|harness\/benchmarks\/(main|load-process|bare\/member))\.ts$/;
 
 /** Package -> the only files or folders that may import it. */
 export const oneDoor = {
   // The harness needs a JetStream client as programs have it.
-  nats: 'src/harness/',
+  nats: ['src/protocol/transport/nats-package.ts', 'src/harness/'],
   'level-rocksdb': 'src/storage/engine/',
   'classic-level': ['src/storage/engine/classic-binding.ts', 'src/storage/engine/classic-engine.ts'],
   snappy: 'src/storage/value-files/compression.ts',

@@ -7,6 +7,7 @@ import { bootstrap } from './bootstrap.mjs';
 const programs = {
   failover: 'kills leaders: the time until their shards accept writes again',
   receiver: 'kills, stops and drains the leading node: failover times and errors of plain requests; beside 0.3',
+  'nats-library': "the nats package compared with Ringraft's own reader and writer, in clients and in nodes",
   idle: 'the resource use of an idle cluster',
   restart: 'loads many keys; how long nodes take to restart with them',
   'big-data': 'millions of keys: loading, gets, scans, a restart, a node joining, and memory; beside 0.2 and etcd',

@@ -7,7 +7,7 @@ import { type Clock, isDiskFullError, isRingraftError, type Logger, messageOf, s
 import type { ClusterConfig } from '../protocol/config/index.js';
 import { openHttpEndpoint, type Pages } from '../protocol/metrics/index.js';
 import { initHash } from '../protocol/ring/index.js';
-import { connectNats, lanes } from '../protocol/transport/index.js';
+import { connectWire, lanes } from '../protocol/transport/index.js';
 import { chooseEngine, isEngineDamage, openEngine } from '../storage/engine/index.js';
 import { nodeDisk, openWal } from '../storage/wal/index.js';
 import {
@@ -170,7 +170,7 @@ async function prepare(
   guard?.start();
   const nats = { ...config.nats, name: `ringraft ${config.cluster} ${nodeId}` };
   const connectBus = async () => {
-    const bus = await connectNats(nats, lanes, onPayload);
+    const bus = await connectWire(nats, lanes, onPayload);
     given.onConnection?.(bus);
     // A stopping node does not wait for this attempt, so nothing else would close the connection.
     if (stopping.aborted) await bus.close();

@@ -9,9 +9,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'nats';
-import test from '#ava';
-import { type Bus, type BusMessage, connectNats, lanes } from '../../src/protocol/transport/index.js';
+import { type Bus, type BusMessage, lanes } from '../../src/protocol/transport/index.js';
 import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
+import { testDialling, testDiallingSerially } from '../support/bus-kinds.js';
 import { freePort, startNatsServer } from '../support/nats-server.js';
 import { until as untilSo } from '../support/until.js';
 
@@ -33,10 +33,10 @@ async function connectionsOf(monitorPort: number): Promise<number> {
 const users = (password: string, permissions = ''): string =>
   `authorization { timeout: 60, users: [ { user: kv, password: "${password}" ${permissions} }, { user: app, password: app } ] }`;
 
-test('a login that is refused for a while is retried, and reported', async (t) => {
+testDialling('a login that is refused for a while is retried, and reported', async (t, { connectBus }) => {
   const server = await startNatsServer(users('right'));
   t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], ...patient, user: 'kv', password: 'right' }, ['client']);
+  const bus = await connectBus({ servers: [server.url], ...patient, user: 'kv', password: 'right' }, ['client']);
   t.teardown(() => bus.close());
   const told = errorsOf(bus);
   const heard: string[] = [];
@@ -57,10 +57,10 @@ test('a login that is refused for a while is retried, and reported', async (t) =
   );
 });
 
-test('a subscription that is refused once and then allowed receives messages', async (t) => {
+testDialling('a subscription that is refused once and then allowed receives messages', async (t, { connectBus }) => {
   const server = await startNatsServer(users('p'));
   t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], ...patient, user: 'kv', password: 'p' }, ['client']);
+  const bus = await connectBus({ servers: [server.url], ...patient, user: 'kv', password: 'p' }, ['client']);
   t.teardown(() => bus.close());
   const told = errorsOf(bus);
   const heard: string[] = [];
@@ -82,10 +82,10 @@ test('a subscription that is refused once and then allowed receives messages', a
   ]);
 });
 
-test.serial('a wall clock that is set back delays no connection', async (t) => {
+testDiallingSerially('a wall clock that is set back delays no connection', async (t, { connectBus }) => {
   const server = await startNatsServer();
   t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], ...patient }, ['client']);
+  const bus = await connectBus({ servers: [server.url], ...patient }, ['client']);
   t.teardown(() => bus.close());
   const { now } = Date;
   t.teardown(() => {
@@ -99,57 +99,60 @@ test.serial('a wall clock that is set back delays no connection', async (t) => {
   t.pass();
 });
 
-test('a server that accepts connections and sends nothing is skipped, and its sockets are closed', async (t) => {
-  const sockets: Socket[] = [];
-  const mute = createServer((socket) => sockets.push(socket.on('error', () => {}).resume()));
-  await new Promise<void>((resolve) => mute.listen(0, '127.0.0.1', resolve));
-  t.teardown(() => mute.close());
-  const { port } = mute.address() as { port: number };
-  const url = `nats://127.0.0.1:${port}`;
-  const options = { name: 'test', connectTimeoutMs: 1500 };
-  await t.throwsAsync(connectNats({ ...options, servers: [url] }, ['client']), {
-    code: 'UNREACHABLE',
-    message: new RegExp(`no NATS server answers at ${url}: something takes connections there`),
-  });
-  await until(() => sockets.every((socket) => socket.closed));
-  const server = await startNatsServer();
-  t.teardown(() => server.stop());
-  const bus = await connectNats({ ...options, connectTimeoutMs: 6000, servers: [url, server.url] }, ['client']);
-  t.true(bus.isConnected('client'));
-  await bus.close();
-  await until(() => sockets.every((socket) => socket.closed));
-});
+testDialling(
+  'a server that accepts connections and sends nothing is skipped, and its sockets are closed',
+  async (t, { connectBus }) => {
+    const sockets: Socket[] = [];
+    const mute = createServer((socket) => sockets.push(socket.on('error', () => {}).resume()));
+    await new Promise<void>((resolve) => mute.listen(0, '127.0.0.1', resolve));
+    t.teardown(() => mute.close());
+    const { port } = mute.address() as { port: number };
+    const url = `nats://127.0.0.1:${port}`;
+    const options = { name: 'test', connectTimeoutMs: 1500 };
+    await t.throwsAsync(connectBus({ ...options, servers: [url] }, ['client']), {
+      code: 'UNREACHABLE',
+      message: new RegExp(`no NATS server answers at ${url}: something takes connections there`),
+    });
+    await until(() => sockets.every((socket) => socket.closed));
+    const server = await startNatsServer();
+    t.teardown(() => server.stop());
+    const bus = await connectBus({ ...options, connectTimeoutMs: 6000, servers: [url, server.url] }, ['client']);
+    t.true(bus.isConnected('client'));
+    await bus.close();
+    await until(() => sockets.every((socket) => socket.closed));
+  },
+);
 
-test("a connection limit is reported with the server's message", async (t) => {
+testDialling("a connection limit is reported with the server's message", async (t, { connectBus }) => {
   const server = await startNatsServer('max_connections: 2');
   t.teardown(() => server.stop());
-  await t.throwsAsync(connectNats({ servers: [server.url], name: 'test', connectTimeoutMs: 3000 }, lanes), {
+  await t.throwsAsync(connectBus({ servers: [server.url], name: 'test', connectTimeoutMs: 3000 }, lanes), {
     code: 'UNREACHABLE',
     message: `NATS at ${server.url} refused the connection: maximum connections exceeded`,
   });
-  const bus = await connectNats({ servers: [server.url], ...patient }, ['raft', 'client']);
+  const bus = await connectBus({ servers: [server.url], ...patient }, ['raft', 'client']);
   await bus.close();
   t.pass('those who were let in have left');
 });
 
-test('user, password and token in a URL are used, and appear in no message', async (t) => {
+testDialling('user, password and token in a URL are used, and appear in no message', async (t, { connectBus }) => {
   const server = await startNatsServer(users('open:s@me'));
   t.teardown(() => server.stop());
   const place = `127.0.0.1:${server.port}`;
   for (const access of ['kv:open:s@me', 'kv:open%3As%40me']) {
-    const bus = await connectNats({ servers: [`nats://${access}@${place}`], ...patient }, ['client']);
+    const bus = await connectBus({ servers: [`nats://${access}@${place}`], ...patient }, ['client']);
     await bus.close();
   }
   const refused = { code: 'DENIED', message: `NATS at nats://${place} refused the log-in: Authorization Violation` };
   for (const access of ['kv:secret', 'secret']) {
-    await t.throwsAsync(connectNats({ servers: [`nats://${access}@${place}`], ...patient }, ['client']), refused);
+    await t.throwsAsync(connectBus({ servers: [`nats://${access}@${place}`], ...patient }, ['client']), refused);
   }
   const named = { servers: [`nats://kv:secret@${place}`], ...patient, user: 'app', password: 'app' };
-  const bus = await connectNats(named, ['client']);
+  const bus = await connectBus(named, ['client']);
   await bus.close();
 });
 
-test('a certificate must match the host of the address', async (t) => {
+testDialling('a certificate must match the host of the address', async (t, { connectBus }) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-tls-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const authority = await createAuthority('test', Date.now());
@@ -166,7 +169,7 @@ test('a certificate must match the host of the address', async (t) => {
       // A refusal is retried until the timeout. So the timeout starts short, and grows if no handshake fits into it.
       for (let connectTimeoutMs = 250; ; connectTimeoutMs *= 4) {
         try {
-          const bus = await connectNats({ ...options, connectTimeoutMs }, ['client']);
+          const bus = await connectBus({ ...options, connectTimeoutMs }, ['client']);
           await bus.close();
           return true;
         } catch (error) {
@@ -186,125 +189,137 @@ test('a certificate must match the host of the address', async (t) => {
   t.teardown(() => plain.stop());
   const url = `tls://127.0.0.1:${plain.port}`;
   const refused = { code: 'UNREACHABLE', message: `NATS at ${url} offers no TLS` };
-  await t.throwsAsync(connectNats({ servers: [url], name: 'test', connectTimeoutMs: 2000 }, ['client']), refused);
+  await t.throwsAsync(connectBus({ servers: [url], name: 'test', connectTimeoutMs: 2000 }, ['client']), refused);
 });
 
-test("a new server's smaller max_payload is respected, and messages sized for the old one are lost, not corrupted", async (t) => {
-  const server = await startNatsServer('max_payload: 100000');
-  t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], ...patient }, ['client']);
-  t.teardown(() => bus.close());
-  t.is(bus.maxPayloadBytes, 100_000);
-  await server.stop();
-  server.reload('max_payload: 50000');
-  await server.start();
-  await until(() => bus.maxPayloadBytes === 50_000 && bus.isConnected('client'));
-  const heard: number[] = [];
-  bus.subscribe('client', 'sizes', ({ payload }) => heard.push(payload.length));
-  for (const size of [60_000, 50_000]) bus.publish('client', 'sizes', Buffer.alloc(size));
-  await until(() => heard.length > 0);
-  t.deepEqual(heard, [50_000]);
-  t.throws(() => bus.publish('client', 'sizes', Buffer.alloc(100_001)), { code: 'TOO_LARGE', message: /max_payload/ });
-});
+testDialling(
+  "a new server's smaller max_payload is respected, and messages sized for the old one are lost, not corrupted",
+  async (t, { connectBus }) => {
+    const server = await startNatsServer('max_payload: 100000');
+    t.teardown(() => server.stop());
+    const bus = await connectBus({ servers: [server.url], ...patient }, ['client']);
+    t.teardown(() => bus.close());
+    t.is(bus.maxPayloadBytes, 100_000);
+    await server.stop();
+    server.reload('max_payload: 50000');
+    await server.start();
+    await until(() => bus.maxPayloadBytes === 50_000 && bus.isConnected('client'));
+    const heard: number[] = [];
+    bus.subscribe('client', 'sizes', ({ payload }) => heard.push(payload.length));
+    for (const size of [60_000, 50_000]) bus.publish('client', 'sizes', Buffer.alloc(size));
+    await until(() => heard.length > 0);
+    t.deepEqual(heard, [50_000]);
+    t.throws(() => bus.publish('client', 'sizes', Buffer.alloc(100_001)), {
+      code: 'TOO_LARGE',
+      message: /max_payload/,
+    });
+  },
+);
 
-test('a graceful server shutdown loses no message between the bus and its servers', async (t) => {
-  const routes = [await freePort(), await freePort()];
-  const monitors = [await freePort(), await freePort()];
-  const urls = routes.map((port) => `"nats://127.0.0.1:${port}"`).join(', ');
-  const servers = await Promise.all(
-    routes.map((port, at) =>
-      startNatsServer(`
+testDialling(
+  'a graceful server shutdown loses no message between the bus and its servers',
+  async (t, { connectBus }) => {
+    const routes = [await freePort(), await freePort()];
+    const monitors = [await freePort(), await freePort()];
+    const urls = routes.map((port) => `"nats://127.0.0.1:${port}"`).join(', ');
+    const servers = await Promise.all(
+      routes.map((port, at) =>
+        startNatsServer(`
         server_name: s${at}
         http: "127.0.0.1:${monitors[at]}"
         lame_duck_duration: "10m"
         lame_duck_grace_period: "5m"
         cluster { name: test, listen: "127.0.0.1:${port}", routes: [${urls}] }`),
-    ),
-  );
-  t.teardown(() => Promise.all(servers.map((server) => server.stop())));
-  const [leaving, staying] = servers as [(typeof servers)[0], (typeof servers)[0]];
-  // The requester stays on the leaving server. That server would drop a request that was still on the route from the
-  // other one when the subscription moved.
-  const requester = await connect({ servers: [leaving.url] });
-  const bystander = await connect({ servers: [staying.url] });
-  const bus = await connectNats({ servers: [leaving.url], ...patient }, ['client']);
-  t.teardown(() => Promise.all([requester.close(), bystander.close(), bus.close()]));
-  const changes: boolean[] = [];
-  bus.onConnectionChange((_, connected) => changes.push(connected));
-  const answered = new Set<string>();
-  const refused = new Set<string>();
-  requester.subscribe('response.*', {
-    callback: (_, { subject, headers }) => void (headers?.code === 503 ? refused : answered).add(subject),
-  });
-  const echo = ({ replyTo = '', payload }: BusMessage): void => bus.publish('client', replyTo, payload);
-  bus.subscribe('client', 'asked', echo, { queue: 'kv' });
-  await bus.flush('client');
-  await untilSo('the servers have found each other', () => {
-    bystander.publish('response.probe', 'x');
-    return answered.has('response.probe');
-  });
-  await bystander.close();
+      ),
+    );
+    t.teardown(() => Promise.all(servers.map((server) => server.stop())));
+    const [leaving, staying] = servers as [(typeof servers)[0], (typeof servers)[0]];
+    // The requester stays on the leaving server. That server would drop a request that was still on the route from the
+    // other one when the subscription moved.
+    const requester = await connect({ servers: [leaving.url] });
+    const bystander = await connect({ servers: [staying.url] });
+    const bus = await connectBus({ servers: [leaving.url], ...patient }, ['client']);
+    t.teardown(() => Promise.all([requester.close(), bystander.close(), bus.close()]));
+    const changes: boolean[] = [];
+    bus.onConnectionChange((_, connected) => changes.push(connected));
+    const answered = new Set<string>();
+    const refused = new Set<string>();
+    requester.subscribe('response.*', {
+      callback: (_, { subject, headers }) => void (headers?.code === 503 ? refused : answered).add(subject),
+    });
+    const echo = ({ replyTo = '', payload }: BusMessage): void => bus.publish('client', replyTo, payload);
+    bus.subscribe('client', 'asked', echo, { queue: 'kv' });
+    await bus.flush('client');
+    await untilSo('the servers have found each other', () => {
+      bystander.publish('response.probe', 'x');
+      return answered.has('response.probe');
+    });
+    await bystander.close();
 
-  let sent = 0;
-  let isSending = true;
-  const sending = (async () => {
-    while (isSending) {
-      for (let n = 0; n < 20; n++) requester.publish('asked', 'x', { reply: `response.${sent++}` });
-      await sleep(1);
-    }
-  })();
-  await until(() => answered.size > 1000);
-  leaving.askToLeave();
-  await untilSo('only the requester is left', async () => (await connectionsOf(monitors[0] as number)) === 1);
-  const answeredBefore = answered.size;
-  await until(() => answered.size > answeredBefore + 1000);
-  isSending = false;
-  await sending;
-  // A request is refused if the subscription's new place is not known yet. Then the requester can safely repeat it.
-  await until(() => answered.size - 1 + refused.size === sent);
-  t.deepEqual(changes, [], 'it never was without a connection');
-});
+    let sent = 0;
+    let isSending = true;
+    const sending = (async () => {
+      while (isSending) {
+        for (let n = 0; n < 20; n++) requester.publish('asked', 'x', { reply: `response.${sent++}` });
+        await sleep(1);
+      }
+    })();
+    await until(() => answered.size > 1000);
+    leaving.askToLeave();
+    await untilSo('only the requester is left', async () => (await connectionsOf(monitors[0] as number)) === 1);
+    const answeredBefore = answered.size;
+    await until(() => answered.size > answeredBefore + 1000);
+    isSending = false;
+    await sending;
+    // A request is refused if the subscription's new place is not known yet. Then the requester can safely repeat it.
+    await until(() => answered.size - 1 + refused.size === sent);
+    t.deepEqual(changes, [], 'it never was without a connection');
+  },
+);
 
-test('a subscription stays on a leaving server until the next server has confirmed it', async (t) => {
-  const leaving = await startNatsServer('lame_duck_duration: "10m"\nlame_duck_grace_period: "5m"');
-  t.teardown(() => leaving.stop());
-  const requester = await connect({ servers: [leaving.url] });
-  const port = await freePort();
-  const bus = await connectNats({ servers: [leaving.url, `nats://127.0.0.1:${port}`], ...patient }, ['client']);
-  t.teardown(() => Promise.all([requester.close(), bus.close()]));
-  const heard: string[] = [];
-  bus.subscribe('client', 'news', ({ payload }) => heard.push(payload.toString()));
-  await bus.flush('client');
+testDialling(
+  'a subscription stays on a leaving server until the next server has confirmed it',
+  async (t, { connectBus }) => {
+    const leaving = await startNatsServer('lame_duck_duration: "10m"\nlame_duck_grace_period: "5m"');
+    t.teardown(() => leaving.stop());
+    const requester = await connect({ servers: [leaving.url] });
+    const port = await freePort();
+    const bus = await connectBus({ servers: [leaving.url, `nats://127.0.0.1:${port}`], ...patient }, ['client']);
+    t.teardown(() => Promise.all([requester.close(), bus.close()]));
+    const heard: string[] = [];
+    bus.subscribe('client', 'news', ({ payload }) => heard.push(payload.toString()));
+    await bus.flush('client');
 
-  // This server accepts the log-in, and then answers no ping until it is released.
-  let [received, pongs, isReleased] = ['', 0, false];
-  const next = createServer((socket) => {
-    socket.write('INFO {"max_payload":1048576,"headers":true,"proto":1}\r\n');
-    const timer = setInterval(() => {
-      const pings = received.split('PING\r\n').length - 1;
-      for (; pongs < (isReleased ? pings : Math.min(pings, 1)); pongs++) socket.write('PONG\r\n');
-      if (pongs > 0) socket.write('+OK\r\n');
-    }, 10);
-    socket.on('error', () => {}).on('close', () => clearInterval(timer));
-    socket.on('data', (bytes) => (received += bytes));
-  });
-  await new Promise<void>((resolve) => next.listen(port, '127.0.0.1', resolve));
-  t.teardown(() => {
-    // Closing the bus waits for a pong.
+    // This server accepts the log-in, and then answers no ping until it is released.
+    let [received, pongs, isReleased] = ['', 0, false];
+    const next = createServer((socket) => {
+      socket.write('INFO {"version":"2.9.10","max_payload":1048576,"headers":true,"proto":1}\r\n');
+      const timer = setInterval(() => {
+        const pings = received.split('PING\r\n').length - 1;
+        for (; pongs < (isReleased ? pings : Math.min(pings, 1)); pongs++) socket.write('PONG\r\n');
+        if (pongs > 0) socket.write('+OK\r\n');
+      }, 10);
+      socket.on('error', () => {}).on('close', () => clearInterval(timer));
+      socket.on('data', (bytes) => (received += bytes));
+    });
+    await new Promise<void>((resolve) => next.listen(port, '127.0.0.1', resolve));
+    t.teardown(() => {
+      // Closing the bus waits for a pong.
+      isReleased = true;
+      next.close();
+    });
+
+    leaving.askToLeave();
+    await until(() => received.includes('SUB news'));
+    requester.publish('news', 'meanwhile');
+    await until(() => heard.length > 0);
+    t.deepEqual(heard, ['meanwhile']);
     isReleased = true;
-    next.close();
-  });
-
-  leaving.askToLeave();
-  await until(() => received.includes('SUB news'));
-  requester.publish('news', 'meanwhile');
-  await until(() => heard.length > 0);
-  t.deepEqual(heard, ['meanwhile']);
-  isReleased = true;
-  await untilSo('the leaving server has no subscriber', () =>
-    requester.request('news', '', { timeout: 200 }).then(
-      () => false,
-      (error) => error.code === '503',
-    ),
-  );
-});
+    await untilSo('the leaving server has no subscriber', () =>
+      requester.request('news', '', { timeout: 200 }).then(
+        () => false,
+        (error) => error.code === '503',
+      ),
+    );
+  },
+);

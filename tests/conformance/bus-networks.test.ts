@@ -3,7 +3,8 @@
  * Method: real servers. The resolver is replaced by a table. A nats-server before 2.10.4 has no `handshake_first`, so
  * it gets a TLS proxy in front of it, which behaves the same way.
  */
-import { execFileSync } from 'node:child_process';
+
+import { execFile, execFileSync } from 'node:child_process';
 import dns from 'node:dns/promises';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -12,6 +13,7 @@ import { type AddressInfo, connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createServer } from 'node:tls';
+import { promisify } from 'node:util';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
 import {
@@ -21,9 +23,10 @@ import {
   type NatsOptions,
   tlsServersOf,
 } from '../../src/protocol/transport/index.js';
-import { dialNats, isConnection } from '../../src/protocol/transport/nats-dial.js';
+import { isConnection } from '../../src/protocol/transport/nats-dial.js';
 import { ServerPool } from '../../src/protocol/transport/server-pool.js';
 import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
+import { type DiallingKind, testDialling, testDiallingSerially } from '../support/bus-kinds.js';
 import { findNatsBinary, leafListen, startNatsServer } from '../support/nats-server.js';
 import { until } from '../support/until.js';
 
@@ -75,42 +78,50 @@ async function startTlsFirst(t: Ending, timeoutSeconds = 60): Promise<number> {
 }
 
 /** Makes one attempt, and returns "connected" or the reason for its failure. */
-async function outcomeAt(url: string, tls: NatsOptions['tls'], timeoutMs = 60_000): Promise<string> {
+async function outcomeAt(
+  dial: DiallingKind['dial'],
+  url: string,
+  tls: NatsOptions['tls'],
+  timeoutMs = 60_000,
+): Promise<string> {
   const settings = { lane: 'client', timeoutMs, signal: new AbortController().signal } as const;
-  const attempt = await dialNats(new ServerPool([url]).next(), { name: 'test', servers: [url], tls }, settings);
+  const attempt = await dial(new ServerPool([url]).next(), { name: 'test', servers: [url], tls }, settings);
   if (!isConnection(attempt)) return attempt.what;
   attempt.destroy();
   return 'connected';
 }
 
-test('handshakeFirst reaches a server that begins with TLS, and still verifies it', async (t) => {
-  const port = await startTlsFirst(t);
-  const login = { servers: [`tls://localhost:${port}`], tls: { caFile, handshakeFirst: true } };
-  const bus = await connectNats({ ...login, ...patient }, ['client']);
-  t.teardown(() => bus.close());
-  const heard: string[] = [];
-  bus.subscribe('client', 'a', ({ payload }) => heard.push(payload.toString()));
-  bus.publish('client', 'a', Buffer.from('here'));
-  await bus.flush('client');
-  t.deepEqual(heard, ['here']);
+testDialling(
+  'handshakeFirst reaches a server that begins with TLS, and still verifies it',
+  async (t, { connectBus, dial }) => {
+    const port = await startTlsFirst(t);
+    const login = { servers: [`tls://localhost:${port}`], tls: { caFile, handshakeFirst: true } };
+    const bus = await connectBus({ ...login, ...patient }, ['client']);
+    t.teardown(() => bus.close());
+    const heard: string[] = [];
+    bus.subscribe('client', 'a', ({ payload }) => heard.push(payload.toString()));
+    bus.publish('client', 'a', Buffer.from('here'));
+    await bus.flush('client');
+    t.deepEqual(heard, ['here']);
 
-  const clock = { ...systemClock, after: (_: number, action: () => void) => systemClock.after(60_000, action) };
-  const { expiries } = await new CredentialCheck(login, clock).run(tlsServersOf(login));
-  t.deepEqual(expiries.map(({ kind }) => kind).sort(), ['ca', 'server']);
+    const clock = { ...systemClock, after: (_: number, action: () => void) => systemClock.after(60_000, action) };
+    const { expiries } = await new CredentialCheck(login, clock).run(tlsServersOf(login));
+    t.deepEqual(expiries.map(({ kind }) => kind).sort(), ['ca', 'server']);
 
-  t.regex(await outcomeAt(`tls://127.0.0.1:${port}`, login.tls), /^cannot trust NATS at .*altnames/);
-  t.regex(await outcomeAt(`tls://localhost:${port}`, { handshakeFirst: true }), /^cannot trust NATS at /);
-});
+    t.regex(await outcomeAt(dial, `tls://127.0.0.1:${port}`, login.tls), /^cannot trust NATS at .*altnames/);
+    t.regex(await outcomeAt(dial, `tls://localhost:${port}`, { handshakeFirst: true }), /^cannot trust NATS at /);
+  },
+);
 
-test('without handshakeFirst the error names it, whether the server waits or hangs up', async (t) => {
+testDialling('without handshakeFirst the error names it, whether the server waits or hangs up', async (t, { dial }) => {
   const hint = /a server with handshake_first needs nats\.tls\.handshakeFirst/;
   const [waiting, impatient] = await Promise.all([startTlsFirst(t), startTlsFirst(t, 0.1)]);
-  t.regex(await outcomeAt(`tls://localhost:${impatient}`, { caFile }), hint);
-  t.regex(await outcomeAt(`tls://localhost:${waiting}`, { caFile }, silenceMs), hint);
+  t.regex(await outcomeAt(dial, `tls://localhost:${impatient}`, { caFile }), hint);
+  t.regex(await outcomeAt(dial, `tls://localhost:${waiting}`, { caFile }, silenceMs), hint);
 });
 
-test('handshakeFirst with a server that greets in plain text names the setting', async (t) => {
-  const refusal = await outcomeAt(`tls://localhost:${await startServer(t, usualTls)}`, {
+testDialling('handshakeFirst with a server that greets in plain text names the setting', async (t, { dial }) => {
+  const refusal = await outcomeAt(dial, `tls://localhost:${await startServer(t, usualTls)}`, {
     caFile,
     handshakeFirst: true,
   });
@@ -139,35 +150,66 @@ for (const isPortFirst of [true, false]) {
   });
 }
 
-test.serial("each address that the system's resolver gives is tried, and the name is verified", async (t) => {
-  const port = await startServer(t, usualTls);
-  // The server listens on 127.0.0.1 only.
-  const addresses = ['127.0.0.2', '127.0.0.1', '127.0.0.3'].map((address) => ({ address, family: 4 }));
-  const { lookup } = dns;
-  const replace = (next: unknown): void => {
-    Object.assign(dns, { lookup: next });
-    syncBuiltinESMExports();
-  };
-  t.teardown(() => replace(lookup));
-  replace(async (name: string, options: { all: true }) => {
-    if (name === 'unknown.test') throw Object.assign(new Error(name), { code: 'ENOTFOUND', syscall: 'getaddrinfo' });
-    return name.endsWith('.test') ? addresses : lookup(name, options);
-  });
-  // Their order is random.
-  for (let round = 0; round < 8; round++) t.is(await outcomeAt(`tls://nats.test:${port}`, { caFile }), 'connected');
-  t.regex(await outcomeAt(`tls://other.test:${port}`, { caFile }), /^cannot trust NATS at .*altnames/);
-  t.regex(await outcomeAt(`tls://unknown.test:${port}`, { caFile }), /the name does not resolve \(ENOTFOUND\)$/);
-});
+testDiallingSerially(
+  "each address that the system's resolver gives is tried, and the name is verified",
+  async (t, { dial }) => {
+    const port = await startServer(t, usualTls);
+    // The server listens on 127.0.0.1 only.
+    const addresses = ['127.0.0.2', '127.0.0.1', '127.0.0.3'].map((address) => ({ address, family: 4 }));
+    const { lookup } = dns;
+    const replace = (next: unknown): void => {
+      Object.assign(dns, { lookup: next });
+      syncBuiltinESMExports();
+    };
+    t.teardown(() => replace(lookup));
+    replace(async (name: string, options: { all: true }) => {
+      if (name === 'unknown.test') throw Object.assign(new Error(name), { code: 'ENOTFOUND', syscall: 'getaddrinfo' });
+      return name.endsWith('.test') ? addresses : lookup(name, options);
+    });
+    // Their order is random.
+    for (let round = 0; round < 8; round++)
+      t.is(await outcomeAt(dial, `tls://nats.test:${port}`, { caFile }), 'connected');
+    t.regex(await outcomeAt(dial, `tls://other.test:${port}`, { caFile }), /^cannot trust NATS at .*altnames/);
+    t.regex(
+      await outcomeAt(dial, `tls://unknown.test:${port}`, { caFile }),
+      /the name does not resolve \(ENOTFOUND\)$/,
+    );
+  },
+);
 
-test('a WebSocket address is tried over TCP with a warning, and wss:// never in plain text', async (t) => {
-  const port = await startServer(t, '');
-  const warnings: string[] = [];
-  const onWarning = ({ message }: Error): void => void warnings.push(message);
-  process.on('warning', onWarning);
-  t.teardown(() => void process.off('warning', onWarning));
-  const bus = await connectNats({ ...patient, servers: [`ws://me:secret@127.0.0.1:${port}`] }, ['client']);
-  await bus.close();
-  for (const scheme of ['wss', 'WSS']) t.regex(await outcomeAt(`${scheme}://127.0.0.1:${port}`, undefined), /TLS/);
-  t.regex(warnings.join(), new RegExp(`ws://127.0.0.1:${port}: WebSocket addresses .* are not supported`));
-  t.notRegex(warnings.join(), /secret/);
+testDiallingSerially(
+  'a WebSocket address is tried over TCP with a warning, and wss:// never in plain text',
+  async (t, { connectBus, dial }) => {
+    const port = await startServer(t, '');
+    const warnings: string[] = [];
+    const onWarning = ({ message }: Error): void => void warnings.push(message);
+    process.on('warning', onWarning);
+    t.teardown(() => void process.off('warning', onWarning));
+    const bus = await connectBus({ ...patient, servers: [`ws://me:secret@127.0.0.1:${port}`] }, ['client']);
+    await bus.close();
+    for (const scheme of ['wss', 'WSS'])
+      t.regex(await outcomeAt(dial, `${scheme}://127.0.0.1:${port}`, undefined), /TLS/);
+    t.regex(warnings.join(), new RegExp(`ws://127.0.0.1:${port}: WebSocket addresses .* are not supported`));
+    t.notRegex(warnings.join(), /secret/);
+  },
+);
+
+test('TLS that only the server demands is verified against the address', async (t) => {
+  const forAddress = await certifyServer(authority, ['127.0.0.1'], Date.now());
+  const own = `cert_file: "${file('ip.pem', forAddress.certificatePem)}", key_file: "${file('ip.key', forAddress.keyPem)}"`;
+  const ports = [await startServer(t, `tls { ${own}, timeout: 60 }`), await startServer(t, usualTls)];
+  // Without the option tls, only the environment can add a CA.
+  const transport = new URL('../../src/protocol/transport/', import.meta.url);
+  const program = `import { dialLibrary } from '${transport}library-dial.js';
+    import { ServerPool } from '${transport}server-pool.js';
+    for (const port of [${ports}]) {
+      const settings = { lane: 'client', timeoutMs: 60000, signal: new AbortController().signal };
+      const servers = ['nats://127.0.0.1:' + port];
+      const attempt = await dialLibrary(new ServerPool(servers).next(), { name: 'test', servers }, settings);
+      console.log(attempt.what ?? attempt.isEncrypted);
+      attempt.destroy?.();
+    }`;
+  const env = { ...process.env, NODE_EXTRA_CA_CERTS: caFile };
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program], { env });
+  t.regex(stdout, /true.*\ncannot trust NATS at .*altnames/);
 });

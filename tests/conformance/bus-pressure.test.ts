@@ -8,7 +8,8 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import test from '#ava';
-import { connectNats } from '../../src/protocol/transport/index.js';
+import { connectWire } from '../../src/protocol/transport/index.js';
+import { testDialling } from '../support/bus-kinds.js';
 import { startNatsServer } from '../support/nats-server.js';
 import { numberedPayload } from '../support/numbered-payload.js';
 
@@ -19,7 +20,7 @@ test('pitfall 37: bulk data on one lane do not delay a message on another', asyn
   const server = await startNatsServer();
   t.teardown(() => server.stop());
   const [from, to] = await Promise.all(
-    ['from', 'to'].map((name) => connectNats({ servers: [server.url], name }, ['raft', 'snapshot'])),
+    ['from', 'to'].map((name) => connectWire({ servers: [server.url], name }, ['raft', 'snapshot'])),
   );
   if (from === undefined || to === undefined) return t.fail();
   t.teardown(() => Promise.all([from.close(), to.close()]));
@@ -38,7 +39,7 @@ test('pitfall 37: bulk data on one lane do not delay a message on another', asyn
 test('pitfall 38: a stalled consumer loses messages, gets none corrupted or out of order, and recovers', async (t) => {
   const server = await startNatsServer('max_pending: 1048576\nwrite_deadline: "1s"');
   t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], name: 'publisher' }, ['raft']);
+  const bus = await connectWire({ servers: [server.url], name: 'publisher' }, ['raft']);
   t.teardown(() => bus.close());
   const child = spawn(process.execPath, [listenerPath, server.url, 'raft', 'numbers'], {
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -79,10 +80,10 @@ test('pitfall 38: a stalled consumer loses messages, gets none corrupted or out 
   t.true(numbers.length < next, `${numbers.length} of ${next} arrived`);
 });
 
-test('large and small payloads sent in pieces arrive intact and in order', async (t) => {
+testDialling('large and small payloads sent in pieces arrive intact and in order', async (t, { connectBus }) => {
   const server = await startNatsServer();
   t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], name: 'pieces' }, ['raft']);
+  const bus = await connectBus({ servers: [server.url], name: 'pieces' }, ['raft']);
   t.teardown(() => bus.close());
   const heard: (readonly [Buffer, string | undefined])[] = [];
   bus.subscribe('raft', 'any', ({ payload, replyTo }) => heard.push([payload, replyTo]));

@@ -4,8 +4,7 @@
  * next connection.
  */
 import { createServer, type Socket } from 'node:net';
-import test from '#ava';
-import { connectNats } from '../../src/protocol/transport/index.js';
+import { testDialling } from '../support/bus-kinds.js';
 
 const size = 1000;
 const info = JSON.stringify({ server_id: 'T', version: '2.9.10', proto: 1, headers: true, max_payload: 1_048_576 });
@@ -56,50 +55,53 @@ class Peer {
   }
 }
 
-test('an attempt to connect that was given up, and ends later, changes nothing on the connection that stands', async (t) => {
-  const peers: Peer[] = [];
-  const waiting: (() => void)[] = [];
-  // The second connection receives nothing, as over a partitioned link.
-  const server = createServer((socket) => {
-    peers.push(new Peer(socket, peers.length !== 1));
-    for (const wake of waiting.splice(0)) wake();
-  });
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as { port: number };
-  const peerAt = async (at: number): Promise<Peer> => {
-    while (peers.length <= at) await new Promise<void>((resolve) => waiting.push(resolve));
-    return peers[at] as Peer;
-  };
-  const until = async (holds: () => boolean): Promise<void> => {
-    while (!holds()) await new Promise((resolve) => setTimeout(resolve, 5));
-  };
+testDialling(
+  'an attempt to connect that was given up, and ends later, changes nothing on the connection that stands',
+  async (t, { connectBus }) => {
+    const peers: Peer[] = [];
+    const waiting: (() => void)[] = [];
+    // The second connection receives nothing, as over a partitioned link.
+    const server = createServer((socket) => {
+      peers.push(new Peer(socket, peers.length !== 1));
+      for (const wake of waiting.splice(0)) wake();
+    });
+    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+    const { port } = server.address() as { port: number };
+    const peerAt = async (at: number): Promise<Peer> => {
+      while (peers.length <= at) await new Promise<void>((resolve) => waiting.push(resolve));
+      return peers[at] as Peer;
+    };
+    const until = async (holds: () => boolean): Promise<void> => {
+      while (!holds()) await new Promise((resolve) => setTimeout(resolve, 5));
+    };
 
-  const bus = await connectNats({ servers: [`nats://127.0.0.1:${port}`], name: 'reader', connectTimeoutMs: 3000 }, [
-    'raft',
-  ]);
-  const heard: string[] = [];
-  const changes: boolean[] = [];
-  bus.onConnectionChange((_, connected) => changes.push(connected));
-  bus.subscribe('raft', 'numbers', ({ payload }) => heard.push(payload.toString('latin1')));
-  t.teardown(async () => {
-    await bus.close();
-    for (const { socket } of peers) socket.destroy();
-    server.close();
-  });
+    const bus = await connectBus({ servers: [`nats://127.0.0.1:${port}`], name: 'reader', connectTimeoutMs: 3000 }, [
+      'raft',
+    ]);
+    const heard: string[] = [];
+    const changes: boolean[] = [];
+    bus.onConnectionChange((_, connected) => changes.push(connected));
+    bus.subscribe('raft', 'numbers', ({ payload }) => heard.push(payload.toString('latin1')));
+    t.teardown(async () => {
+      await bus.close();
+      for (const { socket } of peers) socket.destroy();
+      server.close();
+    });
 
-  (await peerAt(0)).socket.destroy();
-  const silent = await peerAt(1);
-  const standing = await peerAt(2);
-  await until(() => standing.sid !== '' && changes.at(-1) === true);
-  standing.beginMessage(`MSG numbers ${standing.sid} ${size}\r\n${'a'.repeat(size / 2)}`);
-  silent.greet();
-  await new Promise((resolve) => setTimeout(resolve, 50));
-  silent.socket.destroy();
-  // Time enough for the client to react.
-  await new Promise((resolve) => setTimeout(resolve, 700));
-  standing.endMessage(`${'b'.repeat(size / 2)}\r\nMSG numbers ${standing.sid} 3\r\nend\r\n`);
-  await until(() => heard.includes('end') || peers.length > 3);
-  t.deepEqual(heard, ['a'.repeat(size / 2) + 'b'.repeat(size / 2), 'end']);
-  t.deepEqual(changes, [false, true]);
-  t.is(peers.length, 3);
-});
+    (await peerAt(0)).socket.destroy();
+    const silent = await peerAt(1);
+    const standing = await peerAt(2);
+    await until(() => standing.sid !== '' && changes.at(-1) === true);
+    standing.beginMessage(`MSG numbers ${standing.sid} ${size}\r\n${'a'.repeat(size / 2)}`);
+    silent.greet();
+    await new Promise((resolve) => setTimeout(resolve, 50));
+    silent.socket.destroy();
+    // Time enough for the client to react.
+    await new Promise((resolve) => setTimeout(resolve, 700));
+    standing.endMessage(`${'b'.repeat(size / 2)}\r\nMSG numbers ${standing.sid} 3\r\nend\r\n`);
+    await until(() => heard.includes('end') || peers.length > 3);
+    t.deepEqual(heard, ['a'.repeat(size / 2) + 'b'.repeat(size / 2), 'end']);
+    t.deepEqual(changes, [false, true]);
+    t.is(peers.length, 3);
+  },
+);

@@ -7,11 +7,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { type Clock, systemClock } from '../../src/base/index.js';
-import { CredentialCheck, CredentialWatch, connectNats, tlsServersOf } from '../../src/protocol/transport/index.js';
-import { dialNats, isConnection } from '../../src/protocol/transport/nats-dial.js';
+import { CredentialCheck, CredentialWatch, tlsServersOf } from '../../src/protocol/transport/index.js';
+import { isConnection } from '../../src/protocol/transport/nats-dial.js';
 import { ServerPool } from '../../src/protocol/transport/server-pool.js';
 import { type Credentials, isExpiring } from '../../src/protocol/wire/index.js';
 import type { Certified } from '../../src/tools/security/certificates.js';
+import { testDiallingSerially } from '../support/bus-kinds.js';
 import { authorityUntil, certificateUntil, inDays, JwtOperator } from '../support/credentials.js';
 import { startNatsServer } from '../support/nats-server.js';
 import { silentLogger } from '../support/silent-logger.js';
@@ -40,53 +41,57 @@ const hastyClock: Clock = { ...systemClock, after: (ms, action) => systemClock.a
 
 const datesIn = (found: Credentials | undefined) => found?.expiries.map(({ kind, expiresAtMs }) => [kind, expiresAtMs]);
 
-test('a node reports its server, CA, client certificate and login, and a renewal ends each warning', async (t) => {
-  const [serverEnd, clientEnd, loginEnd, caEnd, far] = [inDays(1), inDays(5), inDays(10), inDays(100), inDays(200)];
-  const authority = await authorityUntil('used', caEnd);
-  const unused = await authorityUntil('unused', inDays(-9));
-  const caFile = file('ca.pem', unused.certificatePem + authority.certificatePem);
-  const operator = new JwtOperator();
-  const configWith = async (endMs: number) =>
-    tlsConfig(await certificateUntil(authority, endMs), `, verify: true, ca_file: "${caFile}"`) + operator.serverConfig;
-  const server = await startNatsServer(await configWith(serverEnd));
-  t.teardown(() => server.stop());
-  const nats = {
-    servers: [server.url],
-    tls: { caFile, ...filesOf('client', await certificateUntil(authority, clientEnd)) },
-    credentialsFile: file('node.creds', operator.credentials('node', loginEnd)),
-  };
-  const bus = await connectNats({ ...nats, name: 'test', connectTimeoutMs: 60_000 }, ['raft', 'client']);
-  t.teardown(() => bus.close());
-  const logged: string[] = [];
-  const logger = { ...silentLogger, warn: (_: object, message: string) => void logged.push(message) };
-  const remotes = { malformed: { servers: ['tls://[::', 'tls://127.0.0.1:99999'] } };
-  const watch = new CredentialWatch({ clock: hastyClock, logger, bus }, { nats, remotes });
-  t.teardown(() => watch.stop());
-  t.deepEqual(datesIn(await until('the first check', () => watch.status.credentials ?? false)), [
-    ['server', serverEnd],
-    ['client', clientEnd],
-    ['login', loginEnd],
-    ['ca', caEnd],
-  ]);
+testDiallingSerially(
+  'a node reports its server, CA, client certificate and login, and a renewal ends each warning',
+  async (t, { connectBus }) => {
+    const [serverEnd, clientEnd, loginEnd, caEnd, far] = [inDays(1), inDays(5), inDays(10), inDays(100), inDays(200)];
+    const authority = await authorityUntil('used', caEnd);
+    const unused = await authorityUntil('unused', inDays(-9));
+    const caFile = file('ca.pem', unused.certificatePem + authority.certificatePem);
+    const operator = new JwtOperator();
+    const configWith = async (endMs: number) =>
+      tlsConfig(await certificateUntil(authority, endMs), `, verify: true, ca_file: "${caFile}"`) +
+      operator.serverConfig;
+    const server = await startNatsServer(await configWith(serverEnd));
+    t.teardown(() => server.stop());
+    const nats = {
+      servers: [server.url],
+      tls: { caFile, ...filesOf('client', await certificateUntil(authority, clientEnd)) },
+      credentialsFile: file('node.creds', operator.credentials('node', loginEnd)),
+    };
+    const bus = await connectBus({ ...nats, name: 'test', connectTimeoutMs: 60_000 }, ['raft', 'client']);
+    t.teardown(() => bus.close());
+    const logged: string[] = [];
+    const logger = { ...silentLogger, warn: (_: object, message: string) => void logged.push(message) };
+    const remotes = { malformed: { servers: ['tls://[::', 'tls://127.0.0.1:99999'] } };
+    const watch = new CredentialWatch({ clock: hastyClock, logger, bus }, { nats, remotes });
+    t.teardown(() => watch.stop());
+    t.deepEqual(datesIn(await until('the first check', () => watch.status.credentials ?? false)), [
+      ['server', serverEnd],
+      ['client', clientEnd],
+      ['login', loginEnd],
+      ['ca', caEnd],
+    ]);
 
-  server.reload(await configWith(far));
-  filesOf('client', await certificateUntil(authority, far));
-  file('node.creds', operator.credentials('node', 0));
-  const isRenewed = ({ expiries, unreadable }: Credentials) => unreadable.length === 0 && !expiries.some(isExpiring);
-  await until('no warning is left', () => isRenewed(watch.status.credentials as Credentials));
-  t.deepEqual(datesIn(watch.status.credentials)?.sort(), [
-    ['ca', caEnd],
-    ['client', far],
-    ['server', far],
-  ]);
-  t.is(logged.length, 3, 'each warning is logged once');
+    server.reload(await configWith(far));
+    filesOf('client', await certificateUntil(authority, far));
+    file('node.creds', operator.credentials('node', 0));
+    const isRenewed = ({ expiries, unreadable }: Credentials) => unreadable.length === 0 && !expiries.some(isExpiring);
+    await until('no warning is left', () => isRenewed(watch.status.credentials as Credentials));
+    t.deepEqual(datesIn(watch.status.credentials)?.sort(), [
+      ['ca', caEnd],
+      ['client', far],
+      ['server', far],
+    ]);
+    t.is(logged.length, 3, 'each warning is logged once');
 
-  rmSync(nats.credentialsFile);
-  await until(
-    'the missing file is reported',
-    () => watch.status.credentials?.unreadable[0]?.source === nats.credentialsFile,
-  );
-});
+    rmSync(nats.credentialsFile);
+    await until(
+      'the missing file is reported',
+      () => watch.status.credentials?.unreadable[0]?.source === nats.credentialsFile,
+    );
+  },
+);
 
 test('a server that is down keeps its dates for an hour, and a server without TLS is not asked', async (t) => {
   const [endMs, caEnd] = [inDays(2), inDays(20)];
@@ -108,7 +113,7 @@ test('a server that is down keeps its dates for an hour, and a server without TL
   t.deepEqual(tlsServersOf({ servers: [server.url] }), []);
 });
 
-test('a connection that fails names the certificate or login that has expired', async (t) => {
+testDiallingSerially('a connection that fails names the certificate or login that has expired', async (t, { dial }) => {
   const [past, far] = [inDays(-2), inDays(200)];
   const operator = new JwtOperator();
   const failureWith = async (expired: 'ca' | 'server' | 'client' | 'login'): Promise<string> => {
@@ -124,7 +129,7 @@ test('a connection that fails names the certificate or login that has expired', 
       servers: [server.url],
     };
     const { signal } = new AbortController();
-    const attempt = await dialNats(new ServerPool(options.servers).next(), options, {
+    const attempt = await dial(new ServerPool(options.servers).next(), options, {
       lane: 'client',
       timeoutMs: 60_000,
       signal,
@@ -139,22 +144,30 @@ test('a connection that fails names the certificate or login that has expired', 
   t.regex(await failureWith('login'), new RegExp(`refused the log-in.*\\(the login "node" in \\S+node.creds ${at}`));
 });
 
-test('credentials, a CA, a certificate and its key work as values, and an expired one is named by its option', async (t) => {
-  const authority = await authorityUntil('ca', inDays(200));
-  const operator = new JwtOperator();
-  const verifying = `, verify: true, ca_file: "${file('values-ca.pem', authority.certificatePem)}"`;
-  const { certFile, keyFile } = filesOf('values-server', await certificateUntil(authority, inDays(200)));
-  const tlsBlock = `tls { cert_file: "${certFile}", key_file: "${keyFile}", timeout: 60 ${verifying} }`;
-  const server = await startNatsServer(tlsBlock + operator.serverConfig);
-  t.teardown(() => server.stop());
-  const { certificatePem: cert, keyPem } = await certificateUntil(authority, inDays(200));
-  const tls = { ca: authority.certificatePem, cert, key: new TextEncoder().encode(keyPem) };
-  const connectUntil = (endMs: number) => {
-    const credentials = operator.credentials('node', endMs).trim();
-    return connectNats({ servers: [server.url], name: 'test', connectTimeoutMs: 60_000, tls, credentials }, ['client']);
-  };
-  const bus = await connectUntil(inDays(200));
-  t.true(bus.isConnected('client'));
-  await bus.close();
-  await t.throwsAsync(connectUntil(inDays(-2)), { code: 'DENIED', message: /the login "node" in credentials expired/ });
-});
+testDiallingSerially(
+  'credentials, a CA, a certificate and its key work as values, and an expired one is named by its option',
+  async (t, { connectBus }) => {
+    const authority = await authorityUntil('ca', inDays(200));
+    const operator = new JwtOperator();
+    const verifying = `, verify: true, ca_file: "${file('values-ca.pem', authority.certificatePem)}"`;
+    const { certFile, keyFile } = filesOf('values-server', await certificateUntil(authority, inDays(200)));
+    const tlsBlock = `tls { cert_file: "${certFile}", key_file: "${keyFile}", timeout: 60 ${verifying} }`;
+    const server = await startNatsServer(tlsBlock + operator.serverConfig);
+    t.teardown(() => server.stop());
+    const { certificatePem: cert, keyPem } = await certificateUntil(authority, inDays(200));
+    const tls = { ca: authority.certificatePem, cert, key: new TextEncoder().encode(keyPem) };
+    const connectUntil = (endMs: number) => {
+      const credentials = operator.credentials('node', endMs).trim();
+      return connectBus({ servers: [server.url], name: 'test', connectTimeoutMs: 60_000, tls, credentials }, [
+        'client',
+      ]);
+    };
+    const bus = await connectUntil(inDays(200));
+    t.true(bus.isConnected('client'));
+    await bus.close();
+    await t.throwsAsync(connectUntil(inDays(-2)), {
+      code: 'DENIED',
+      message: /the login "node" in credentials expired/,
+    });
+  },
+);

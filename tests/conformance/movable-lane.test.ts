@@ -5,7 +5,7 @@
 import test, { type ExecutionContext } from '#ava';
 import { emptyBytes, type NodeId } from '../../src/base/index.js';
 import { LaneMeeting } from '../../src/node/cluster/index.js';
-import { type Bus, connectNats, lanes, type MovableLanes, movableLanesOf } from '../../src/protocol/transport/index.js';
+import { type Bus, connectWire, lanes, type MovableLanes, movableLanesOf } from '../../src/protocol/transport/index.js';
 import { Link } from '../support/link.js';
 import { aClusterMap } from '../support/maps.js';
 import { freePort, startNatsServer } from '../support/nats-server.js';
@@ -14,7 +14,7 @@ import { until } from '../support/until.js';
 import { VirtualClock } from '../support/virtual-clock.js';
 
 async function connect(t: ExecutionContext, ...servers: string[]) {
-  const bus = await connectNats({ servers, name: 'test' }, lanes);
+  const bus = await connectWire({ servers, name: 'test' }, lanes);
   t.teardown(() => bus.close());
   let received = 0;
   const subject = bus.newInbox();

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
-import { connectNats, routeWatcherOf, type WatchRoutes } from '../../src/protocol/transport/index.js';
+import { connectWire, routeWatcherOf, type WatchRoutes } from '../../src/protocol/transport/index.js';
 import { Link } from '../support/link.js';
 import { freePort, startNatsServer } from '../support/nats-server.js';
 import { until } from '../support/until.js';
@@ -19,7 +19,7 @@ test('a cut route to an advertised server is reported until it heals or the serv
     const cluster = { name: 'test', listen, routes, advertise: new URL(deadEnd.url).host };
     const server = await startNatsServer(`cluster: ${JSON.stringify(cluster)}`);
     t.teardown(() => server.stop());
-    const bus = await connectNats({ name: 'test', servers: [server.url], connectTimeoutMs: 60_000 }, ['client']);
+    const bus = await connectWire({ name: 'test', servers: [server.url], connectTimeoutMs: 60_000 }, ['client']);
     t.teardown(() => bus.close());
     return { server, bus, route: `nats://${listen}` };
   };

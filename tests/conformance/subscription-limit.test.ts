@@ -3,7 +3,7 @@ import test from '#ava';
 import { type Clock, emptyBytes, newestFeatureLevel, nodeId, systemClock } from '../../src/base/index.js';
 import { NodeReception } from '../../src/node/reception/index.js';
 import { encodePresence } from '../../src/node/reception/presence.js';
-import { connectNats } from '../../src/protocol/transport/index.js';
+import { connectWire } from '../../src/protocol/transport/index.js';
 import { type ClusterMap, receptionSubject } from '../../src/protocol/wire/index.js';
 import { startNatsServer } from '../support/nats-server.js';
 import { silentLogger } from '../support/silent-logger.js';
@@ -16,7 +16,7 @@ const fastClock: Clock = { ...systemClock, after: (delayMs, action) => systemClo
 test('a node outvotes a silent one with the weight that the limit allows', async (t) => {
   const server = await startNatsServer('max_subscriptions: 350');
   t.teardown(() => server.stop());
-  const bus = await connectNats({ servers: [server.url], name: 'test', connectTimeoutMs: 60_000 }, ['client']);
+  const bus = await connectWire({ servers: [server.url], name: 'test', connectTimeoutMs: 60_000 }, ['client']);
   t.teardown(() => bus.close());
   let errors = 0;
   bus.onError(() => errors++);

@@ -2,11 +2,11 @@
  * A process that subscribes on a bus and prints one JSON line per message: whether its bytes are intact, and its
  * number. Tests suspend it to see what a slow consumer receives.
  */
-import { connectNats, type Lane } from '../../src/protocol/transport/index.js';
+import { connectWire, type Lane } from '../../src/protocol/transport/index.js';
 import { isWhole } from './numbered-payload.js';
 
 const [url = '', lane = 'raft', subject = ''] = process.argv.slice(2);
-const bus = await connectNats({ servers: [url], name: 'listener' }, [lane as Lane]);
+const bus = await connectWire({ servers: [url], name: 'listener' }, [lane as Lane]);
 const print = (line: object): void => {
   process.stdout.write(`${JSON.stringify(line)}\n`);
 };

@@ -16,7 +16,15 @@ import {
   withAdviceIfDenied,
 } from '../../base/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
-import { type Bus, connectNats, type NatsOptions, natsLogin } from '../../protocol/transport/index.js';
+import {
+  type Bus,
+  borrowConnection,
+  connectionOption,
+  connectNats,
+  type NatsClient,
+  type NatsOptions,
+  natsLogin,
+} from '../../protocol/transport/index.js';
 import { connectRequests, findCluster, type RequestsOptions, Watcher } from '../api/index.js';
 import { defaultTimeoutMs, type KeyClient, type RingraftClient } from '../core/index.js';
 import { connectClient } from '../direct/index.js';
@@ -43,6 +51,11 @@ const connecting = {
    * writes.
    */
   config: path,
+  /**
+   * The program's own NATS connection, instead of `servers`, `config` and a login. The store never closes it, and closes
+   * itself when the connection does.
+   */
+  connection: connectionOption,
   /** The cluster's name. It is needed only if several clusters share the NATS servers. */
   cluster: text,
   /** The maximum number of calls in flight. Further calls wait in the client. */
@@ -80,13 +93,39 @@ export function connect(options?: StoreOptions): Promise<Store>;
  */
 export function connect(url: string | URL | readonly (string | URL)[], options?: StoreOptions): Promise<Store>;
 export async function connect(first: unknown = {}, second?: StoreOptions): Promise<Store> {
-  const target = await targetOf(optionsIn(first, second));
+  const { connection, ...options } = optionsIn(first, second);
+  if (connection !== undefined) return connectOver(connection, options);
+  const target = await targetOf(options);
   const bus = await connectNats(target.nats, ['client']);
   try {
     return await storeAt(bus, target);
   } catch (error) {
     await bus.close();
     throw target.nats.inboxPrefix === undefined ? withInboxHint(error) : error;
+  }
+}
+
+async function connectOver(connection: NatsClient, options: StoreOptions): Promise<Store> {
+  const { cluster, timeout = defaultTimeoutMs, maxInFlight, traceparent, inboxPrefix, ...others } = options;
+  const [option] = Object.entries(others).find(([, value]) => value != null) ?? [];
+  if (option !== undefined) {
+    const message = `the option connection cannot be combined with ${option}. Set servers, login and name on the connection`;
+    throw new RingraftError('BAD_REQUEST', message, { fields: { option } });
+  }
+  const timeoutMs = millisecondsOf(timeout);
+  const asked = { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) };
+  const bus = await borrowConnection(connection, timeoutMs, inboxPrefix);
+  const closed = new Promise<RingraftError>((resolve) => {
+    bus.onError((_, error) => error.code === 'CLOSED' && resolve(error));
+  });
+  const opening = storeAt(bus, { cluster, timeoutMs, asked });
+  // A failure to open is reported below.
+  closed.then(async () => (await opening).close()).catch(() => {});
+  try {
+    return await Promise.race([opening, closed.then((error) => Promise.reject(error))]);
+  } catch (error) {
+    await bus.close();
+    throw inboxPrefix === undefined ? withInboxHint(error) : error;
   }
 }
 
@@ -155,7 +194,7 @@ async function readConfig(file: string): Promise<ClusterConfig> {
   return loadConfig(file);
 }
 
-export async function storeAt(bus: Bus, target: Target): Promise<Store> {
+export async function storeAt(bus: Bus, target: Omit<Target, 'nats' | 'prefix'>): Promise<Store> {
   const { timeoutMs, asked } = target;
   const found = target.cluster === undefined ? await findCluster(bus, systemClock, timeoutMs, undefined) : undefined;
   const cluster = target.cluster ?? (found?.cluster as string);

@@ -1,3 +1,4 @@
+export { borrowConnection } from './borrowed-lane.js';
 export * from './bus.js';
 export { CredentialCheck, tlsServersOf } from './credential-check.js';
 export { CredentialWatch } from './credential-watch.js';
@@ -16,10 +17,12 @@ export { LeafPortWatch } from './leaf-port-watch.js';
 export type * from './local-channel.js';
 export { LoginReloader } from './login-reloader.js';
 export type * from './movable-lane.js';
-export { connectNats, movableLanesOf, routeWatcherOf } from './nats-bus.js';
+export { connectNats } from './nats-bus.js';
+export { connectionOption, type NatsClient } from './nats-client.js';
 export { formatHeaders } from './nats-headers.js';
 export { type NatsOptions, natsLogin, natsOptionNames } from './nats-options.js';
 export { gather, request } from './request-reply.js';
 export type { RouteWatch, WatchRoutes } from './route-watch.js';
 export { overlaps } from './subject-patterns.js';
 export { TrafficMeter } from './traffic-meter.js';
+export { connectWire, movableLanesOf, routeWatcherOf } from './wire-bus.js';

@@ -1,8 +1,9 @@
 /** Names the setting of nats-server that makes a leaf connection fail. The server's own errors name none. */
-import { isLoginRefusal, type NatsConnection } from './nats-connection.js';
+import { isLoginRefusal } from './connection.js';
+import type { WireConnection } from './wire-connection.js';
 
 /** `connection` has failed before its login was accepted. `wantsTls`: the node's configuration requires TLS. */
-export function leafAdvice({ lastError = '', info, isEncrypted }: NatsConnection, wantsTls: boolean): string {
+export function leafAdvice({ lastError = '', info, isEncrypted }: WireConnection, wantsTls: boolean): string {
   if (info !== undefined && !info.info_on_connect) return portAdvice;
   if (/minimum version/i.test(lastError)) return "leafnodes.min_version must not exceed the server's own version";
   if (/authentication timeout/i.test(lastError)) return 'raise leafnodes.authorization.timeout';

@@ -12,10 +12,11 @@
 import { emptyBytes, parseNatsAddress, pauseUnlessAborted, systemClock } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription, PublishOptions } from './bus.js';
 import { portAdvice } from './leaf-advice.js';
-import type { NatsConnection } from './nats-connection.js';
-import { NatsLane } from './nats-lane.js';
+import { type LaneEvents, NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 import { StandbyLink } from './standby-link.js';
+import type { WireConnection } from './wire-connection.js';
+import { dialWire } from './wire-dial.js';
 
 /** The interface of a leaf connection to the JetStream consumers and to standbys. */
 export type LeafPort = {
@@ -57,7 +58,7 @@ const retestMs = 2000;
 export class LeafLink implements LeafPort {
   problem: string | undefined;
   onChange: LeafPort['onChange'] = () => {};
-  private readonly lane: NatsLane;
+  private readonly lane: NatsLane<WireConnection>;
   private readonly standby: StandbyLink;
   private readonly closing = new AbortController();
 
@@ -69,9 +70,9 @@ export class LeafLink implements LeafPort {
   ) {
     this.problem = this.notConnected;
     this.standby = new StandbyLink(options, bus);
-    this.lane = new NatsLane('client', options, {
+    const events: LaneEvents = {
       connectionChanged: (_, isConnected) => {
-        if (isConnected) void this.test(this.lane.connection as NatsConnection);
+        if (isConnected) void this.test(this.lane.connection as WireConnection);
         else this.note(this.notConnected);
       },
       failed: (_, { message }) => {
@@ -79,7 +80,8 @@ export class LeafLink implements LeafPort {
       },
       limitChanged: () => {},
       interestChanged: (subject) => this.onChange(subject),
-    });
+    };
+    this.lane = new NatsLane('client', options, events, dialWire);
     void this.lane.dialOn();
   }
 
@@ -95,7 +97,7 @@ export class LeafLink implements LeafPort {
     this.onChange(undefined);
   }
 
-  private async test(connection: NatsConnection): Promise<void> {
+  private async test(connection: WireConnection): Promise<void> {
     const { closing } = this;
     const inbox = this.bus.newInbox();
     let arrivedAs: string | undefined;
@@ -126,7 +128,7 @@ export class LeafLink implements LeafPort {
   }
 
   publish(subject: string, payload: Buffer, options: PublishOptions): boolean {
-    return (this.lane.connection as NatsConnection).publish(subject, payload, payload.length, options);
+    return (this.lane.connection as WireConnection).publish(subject, payload, payload.length, options);
   }
 
   subscribe(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription {

@@ -16,10 +16,11 @@ import {
 import { type NodeStatus, openLeafPortWarning } from '../wire/index.js';
 import type { Bus } from './bus.js';
 import type { NatsLogin } from './credential-check.js';
-import type { NatsConnection } from './nats-connection.js';
-import { dialNats, hasCredentials, isConnection } from './nats-dial.js';
+import { hasCredentials, isConnection } from './nats-dial.js';
 import { currentLoginOf } from './reloadable-login.js';
 import { type PooledServer, ServerPool } from './server-pool.js';
+import type { WireConnection } from './wire-connection.js';
+import { dialWire } from './wire-dial.js';
 
 type Parts = { readonly clock: Clock; readonly logger: Logger; readonly bus: Bus };
 type Settings = { readonly nats: NatsLogin; readonly jetstreamLeafServers?: readonly string[] | undefined };
@@ -88,7 +89,7 @@ export class LeafPortWatch {
       tls: tls && { caFile: tls.caFile, handshakeFirst: tls.handshakeFirst },
     };
     const { signal } = this.stopping;
-    const attempt = await dialNats(server, options, { lane: 'client', timeoutMs, signal, isLeaf: true });
+    const attempt = await dialWire(server, options, { lane: 'client', timeoutMs, signal, isLeaf: true });
     if (!isConnection(attempt)) {
       if (!attempt.isRejection) return 'unknown';
       // The port may lack the TLS that this node requires, and a stranger does not.
@@ -104,7 +105,7 @@ export class LeafPortWatch {
   }
 
   /** A connection that the server has put into another account does not reach the inbox. */
-  private async reaches(connection: NatsConnection, inbox: string): Promise<boolean> {
+  private async reaches(connection: WireConnection, inbox: string): Promise<boolean> {
     const { bus, clock } = this.parts;
     let hasArrived = false;
     const subscription = bus.subscribe('client', inbox, () => {

@@ -5,9 +5,9 @@
  * Invariant: a message goes to at most one handler of each queue, however many subjects match.
  */
 import type { BusMessage } from './bus.js';
-import type { NatsConnection } from './nats-connection.js';
 import { matchesSubject } from './subject-patterns.js';
 import { withoutInternalReply } from './subscriptions.js';
+import type { WireConnection } from './wire-connection.js';
 
 export type QueueMember = {
   readonly subject: string;
@@ -20,7 +20,7 @@ export class LeafQueues {
   /** The members that are not draining, by their entry at the server. */
   private readonly entries = new Map<string, Set<QueueMember>>();
 
-  constructor(readonly connection: NatsConnection) {
+  constructor(readonly connection: WireConnection) {
     connection.queueHandler = (queues, message) => {
       for (const queue of new Set(queues)) this.memberFor(queue, message)?.handler(withoutInternalReply(message));
     };

@@ -7,10 +7,11 @@
  * 3. Reloads do not overlap, and the last one begins after the last request for one.
  */
 import { isRingraftError, type Logger, messageOf } from '../../base/index.js';
-import { dialNats, isConnection } from './nats-dial.js';
+import { isConnection } from './nats-dial.js';
 import type { NatsOptions } from './nats-options.js';
 import { type LoginFields, loginFieldsOf, type ReloadableLogin, withReloadableLogin } from './reloadable-login.js';
 import { ServerPool } from './server-pool.js';
+import { dialWire } from './wire-dial.js';
 
 const timeoutMs = 10_000;
 
@@ -37,7 +38,7 @@ async function testLogin(options: NatsOptions, isLeaf: boolean): Promise<readonl
   try {
     const tests = new ServerPool(options.servers).all.map(async (server): Promise<Outcome> => {
       const { signal } = new AbortController();
-      const attempt = await dialNats(server, options, { lane: 'client', timeoutMs, signal, isLeaf });
+      const attempt = await dialWire(server, options, { lane: 'client', timeoutMs, signal, isLeaf });
       if (isConnection(attempt)) {
         attempt.destroy();
         return { type: 'accepted' };

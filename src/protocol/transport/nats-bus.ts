@@ -19,11 +19,12 @@ import type {
   TlsServer,
   Traffic,
 } from './bus.js';
-import type { MovableLanes } from './movable-lane.js';
-import { NatsLane } from './nats-lane.js';
+import type { Connection } from './connection.js';
+import { dialLibrary } from './library-dial.js';
+import type { Dial } from './nats-dial.js';
+import { type LaneEvents, NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 import { wrongNatsOption } from './nats-options.js';
-import { NatsRouteWatch, type WatchRoutes } from './route-watch.js';
 import { serverKey } from './standby-rules.js';
 import { weighted, withoutInternalReply } from './subscriptions.js';
 
@@ -40,17 +41,23 @@ function checkSubject(subject: string): void {
   if (!subject) throw new RingraftError('BAD_REQUEST', 'the subject is empty');
 }
 
-class NatsBus implements Bus {
+export type BusLane = Pick<
+  NatsLane,
+  'connection' | 'maxPayloadBytes' | 'tlsServers' | 'traffic' | 'subscriptions' | 'open' | 'close'
+>;
+
+export class NatsBus implements Bus {
   maxPayloadBytes: number;
   private formerLimit = { bytes: 0, untilMs: 0 };
-  private readonly lanes: ReadonlyMap<Lane, NatsLane>;
+  private readonly lanes: ReadonlyMap<Lane, BusLane>;
   private readonly connectionListeners: ((lane: Lane, connected: boolean) => void)[] = [];
   private readonly errorListeners: ((lane: Lane, error: RingraftError) => void)[] = [];
   private closing: Promise<void> | undefined;
 
   constructor(
-    private readonly options: NatsOptions,
     wanted: readonly Lane[],
+    createLane: (name: Lane, events: LaneEvents) => BusLane,
+    private readonly inboxPrefix: string | undefined,
     private readonly onPayload?: (bytes: number) => void,
   ) {
     const events = {
@@ -62,7 +69,7 @@ class NatsBus implements Bus {
       },
       limitChanged: (): void => this.takeLimit(),
     };
-    this.lanes = new Map(wanted.map((name) => [name, new NatsLane(name, options, events)]));
+    this.lanes = new Map(wanted.map((name) => [name, createLane(name, events)]));
     this.maxPayloadBytes = this.minLimit();
   }
 
@@ -99,7 +106,7 @@ class NatsBus implements Bus {
     return [...new Map(servers.map((server) => [server.shown, server])).values()];
   }
 
-  lane(name: Lane): NatsLane {
+  lane(name: Lane): BusLane {
     const lane = this.lanes.get(name);
     if (lane === undefined) throw new RangeError(`this bus was connected without the lane ${name}`);
     return lane;
@@ -125,13 +132,13 @@ class NatsBus implements Bus {
     options: SubscribeOptions = {},
   ): BusSubscription {
     checkSubject(subject);
-    const { traffic } = this.lane(lane);
+    const { traffic, subscriptions } = this.lane(lane);
     const receive = (message: BusMessage): void => {
       this.onPayload?.(message.payload.length);
       traffic.onReceived(message.payload.length);
       handler(withoutInternalReply(message));
     };
-    return weighted(options, () => this.lane(lane).subscribe(subject, options.queue, receive));
+    return weighted(options, () => subscriptions.subscribe(subject, options.queue, receive));
   }
 
   publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {
@@ -191,11 +198,12 @@ class NatsBus implements Bus {
   }
 
   newInbox(): string {
-    return `${this.options.inboxPrefix || '_INBOX'}.${randomBytes(inboxBytes).toString('hex')}`;
+    return `${this.inboxPrefix || '_INBOX'}.${randomBytes(inboxBytes).toString('hex')}`;
   }
 
-  flush(lane: Lane): Promise<void> {
-    return this.lane(lane).flush();
+  async flush(lane: Lane): Promise<void> {
+    const isAnswered = await this.lane(lane).connection?.flush();
+    if (!isAnswered) throw new RingraftError('UNREACHABLE', 'the connection to NATS is lost');
   }
 
   close(): Promise<void> {
@@ -204,26 +212,9 @@ class NatsBus implements Bus {
   }
 }
 
-/** Requires a bus with all lanes. Returns undefined unless `connectNats` made it. */
-export function movableLanesOf(bus: Bus): MovableLanes | undefined {
-  if (!(bus instanceof NatsBus)) return undefined;
-  return { raft: bus.lane('raft'), snapshot: bus.lane('snapshot'), client: bus.lane('client') };
-}
-
-/** Returns undefined unless `connectNats` made the bus. */
-export function routeWatcherOf(bus: Bus): WatchRoutes | undefined {
-  if (!(bus instanceof NatsBus)) return undefined;
-  return (subject, source) => new NatsRouteWatch(bus.lane('client'), subject, source);
-}
-
-/**
- * Connects to NATS, with one connection per lane. Rejects with UNREACHABLE if no server accepts the connection in time,
- * DENIED if one refuses the login, and BAD_REQUEST for an unknown option.
- *
- * After a later interruption the bus reconnects indefinitely. It reports the interruption to `onConnectionChange`, and
- * the reasons why it lasts to `onError`. `onPayload` is called with the size of every message sent or received.
- */
-export async function connectNats(
+/** Opens a bus whose lanes connect through `dial`. */
+export async function connectWith(
+  dial: Dial<Connection>,
   options: NatsOptions,
   wanted: readonly Lane[],
   onPayload?: (bytes: number) => void,
@@ -234,7 +225,27 @@ export async function connectNats(
   for (const reason of options.servers.map(whyNotNatsAddress)) {
     if (reason !== undefined) warnOnce(`${reason}. This address is tried over TCP`);
   }
-  const bus = new NatsBus(options, wanted, onPayload);
+  const bus = new NatsBus(
+    wanted,
+    (name, events) => new NatsLane(name, options, events, dial),
+    options.inboxPrefix,
+    onPayload,
+  );
   await bus.open();
   return bus;
+}
+
+/**
+ * Connects to NATS, with one connection per lane. Rejects with UNREACHABLE if no server accepts the connection in time,
+ * DENIED if one refuses the login, and BAD_REQUEST for an unknown option.
+ *
+ * After a later interruption the bus reconnects indefinitely. It reports the interruption to `onConnectionChange`, and
+ * the reasons why it lasts to `onError`. `onPayload` is called with the size of every message sent or received.
+ */
+export function connectNats(
+  options: NatsOptions,
+  wanted: readonly Lane[],
+  onPayload?: (bytes: number) => void,
+): Promise<Bus> {
+  return connectWith(dialLibrary, options, wanted, onPayload);
 }

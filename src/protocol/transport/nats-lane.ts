@@ -13,11 +13,14 @@
 import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import type { BusMessage, BusSubscription, Lane, TlsServer } from './bus.js';
+import type { Lane, TlsServer } from './bus.js';
+import { type Connection, isLoginRefusal } from './connection.js';
+import type { Refusal } from './dial-refusal.js';
+import { LaneSubscriptions } from './lane-subscriptions.js';
 import type { MovableLane } from './movable-lane.js';
-import { isLoginRefusal, type NatsConnection, type Subscription, type Violation } from './nats-connection.js';
-import { type Attempt, dialNats, isConnection, type Refusal, type ServerFilter } from './nats-dial.js';
+import { type Attempt, type Dial, isConnection, type ServerFilter } from './nats-dial.js';
 import type { NatsOptions } from './nats-options.js';
+import { endWhenSilent } from './pings.js';
 import { type PooledServer, ServerPool, shuffled } from './server-pool.js';
 import { TrafficMeter } from './traffic-meter.js';
 
@@ -25,11 +28,6 @@ const defaultConnectTimeoutMs = 5000;
 /** The pause between two rounds through all servers. It is longer after a refusal, which costs the server more. */
 const retryMs = 100;
 const refusedRetryMs = 1000;
-const pingMs = 1000;
-/** The server counts as gone after this many consecutive pings without any message from it. */
-const maxSilentPings = 2;
-/** The retry interval for denied subscriptions. Permissions can change on an open connection without notice. */
-const listenAgainMs = 2000;
 /** Limits one attempt regardless of the caller's timeout, because another server may respond. */
 const maxAttemptMs = 10_000;
 /**
@@ -37,18 +35,9 @@ const maxAttemptMs = 10_000;
  * duplicates, but take "no responders" for a dead node.
  */
 const raftOverlapMs = 50;
-const defaultPayloadBytes = 1024 * 1024;
+export const defaultPayloadBytes = 1024 * 1024;
 
-/** A subscription that outlives individual connections. */
-type Listener = {
-  readonly subject: string;
-  readonly queue: string | undefined;
-  readonly callback: (message: BusMessage) => void;
-  on: { readonly subscription: Subscription; readonly connection: NatsConnection }[];
-  refusal: RingraftError | undefined;
-};
-
-type Dialled = { readonly connection: NatsConnection; readonly server: PooledServer };
+type Dialled<C> = { readonly connection: C; readonly server: PooledServer };
 
 export type LaneEvents = {
   readonly connectionChanged: (lane: Lane, connected: boolean) => void;
@@ -58,10 +47,6 @@ export type LaneEvents = {
   /** Present if the lane is a leaf connection. Called when a subject gets its first subscriber or loses its last. */
   readonly interestChanged?: (subject: string) => void;
 };
-
-function unsubscribe(listener: Listener): void {
-  for (const { subscription, connection } of listener.on.splice(0)) connection.unsubscribe(subscription);
-}
 
 /** A dial throws if a certificate or key file is missing, as it may be briefly while it is renewed. */
 function ownError(error: unknown): RingraftError {
@@ -81,41 +66,31 @@ const joined = (refusals: ReadonlyMap<PooledServer, Refusal>): RingraftError => 
 export const attemptMsOf = ({ connectTimeoutMs }: NatsOptions): number =>
   Math.min(connectTimeoutMs ?? defaultConnectTimeoutMs, maxAttemptMs);
 
-/** Detects a silent server. One that sends anything counts as alive, however late its pongs are. */
-export async function endWhenSilent(connection: NatsConnection): Promise<void> {
-  let silent = 0;
-  const ended = new AbortController();
-  void connection.closed.then(() => ended.abort());
-  while (!connection.isClosed) {
-    const { reads } = connection;
-    void connection.flush();
-    await sleep(pingMs, undefined, { signal: ended.signal }).catch(() => {});
-    silent = connection.reads === reads ? silent + 1 : 0;
-    if (silent === maxSilentPings) connection.destroy();
-  }
-}
-
-export class NatsLane implements MovableLane {
+export class NatsLane<C extends Connection = Connection> implements MovableLane {
   /** The connection to publish on. Undefined while the lane is disconnected. */
-  connection: NatsConnection | undefined;
+  connection: C | undefined;
   maxPayloadBytes = defaultPayloadBytes;
   readonly pool: ServerPool;
-  readonly traffic = new TrafficMeter(() => this.flush());
+  readonly traffic = new TrafficMeter(async () => this.connection?.flush());
   private readonly closing = new AbortController();
-  private readonly listeners = new Set<Listener>();
+  readonly subscriptions = new LaneSubscriptions(
+    () => this.connection,
+    this.closing.signal,
+    (error) => this.events.failed(this.name, error),
+  );
   /** The last informative failure of each server since the lane was last connected. */
   private readonly lastRefusals = new Map<PooledServer, Refusal>();
   /** The spare connection, which may have become unusable. */
-  private reserved: Dialled | undefined;
+  private reserved: Dialled<C> | undefined;
   private usesTls = false;
   private isDialling = false;
-  private isListeningAgain = false;
   private isReportingLimit = false;
 
   constructor(
     readonly name: Lane,
     private readonly options: NatsOptions,
     private readonly events: LaneEvents,
+    private readonly dialServer: Dial<C>,
   ) {
     this.pool = new ServerPool(options.servers);
     // `find` adds a listener for each address.
@@ -157,7 +132,7 @@ export class NatsLane implements MovableLane {
     else if (found !== undefined) this.take(found.connection, found.server);
   }
 
-  get spare(): NatsConnection | undefined {
+  get spare(): C | undefined {
     const connection = this.reserved?.connection;
     const { ldm, server_id: server } = connection?.info ?? {};
     return connection?.isClosed || ldm === true || server === this.server ? undefined : connection;
@@ -175,7 +150,7 @@ export class NatsLane implements MovableLane {
   }
 
   /** Dials all the servers at once, so that a frozen one delays nothing. */
-  private find(servers: readonly PooledServer[], accepts: ServerFilter): Promise<Dialled | undefined> {
+  private find(servers: readonly PooledServer[], accepts: ServerFilter): Promise<Dialled<C> | undefined> {
     return new Promise((resolve, reject) => {
       let isFound = false;
       const attempts = servers.map(async (server) => {
@@ -214,10 +189,10 @@ export class NatsLane implements MovableLane {
   }
 
   /** Opens a connection that the lane does not use yet. */
-  async dial(server: PooledServer, accepts?: ServerFilter): Promise<Attempt> {
+  async dial(server: PooledServer, accepts?: ServerFilter): Promise<Attempt<C>> {
     const { signal } = this.closing;
     const settings = { lane: this.name, timeoutMs: attemptMsOf(this.options), signal, isLeaf: this.isLeaf, accepts };
-    const attempt = await dialNats(server, this.options, settings);
+    const attempt = await this.dialServer(server, this.options, settings);
     if (!isConnection(attempt)) return attempt;
     const isLeaving = attempt.info?.ldm === true;
     if (!isLeaving && !this.isClosed) {
@@ -228,17 +203,17 @@ export class NatsLane implements MovableLane {
     return { code: 'UNREACHABLE', what: 'NATS at PLACES is shutting down', cause: undefined };
   }
 
-  private take(connection: NatsConnection, server: PooledServer): void {
+  private take(connection: C, server: PooledServer): void {
     const former = this.connection;
     this.connection = connection;
     this.usesTls = connection.isEncrypted;
     this.lastRefusals.clear();
     this.pool.tryLast(server);
     this.heed(connection, server);
-    for (const listener of this.listeners) this.listen(listener, connection);
+    this.subscriptions.addTo(connection);
     connection.events = {
       onInfo: () => this.onInfo(connection, server),
-      onViolation: (violation) => this.onViolation(violation),
+      onViolation: (violation) => this.subscriptions.onViolation(violation),
       onInterest: (subject) => this.events.interestChanged?.(subject),
       onError: (text) => void this.onServerError(connection, text),
     };
@@ -248,30 +223,30 @@ export class NatsLane implements MovableLane {
   }
 
   /** Closes the former connection without losing messages in either direction. */
-  private async leave(former: NatsConnection, next: NatsConnection): Promise<void> {
+  private async leave(former: C, next: C): Promise<void> {
     // The new server must have the subscriptions before the former one drops them.
     await next.flush();
     if (this.name === 'raft') await this.pause(raftOverlapMs);
     await former.close();
   }
 
-  private heed({ info, isLeaf }: NatsConnection, server: PooledServer): void {
+  private heed({ info }: C, server: PooledServer): void {
     if (info === undefined) return;
     // These are the addresses for clients.
-    if (!isLeaf) this.pool.learn(server, info.connect_urls ?? []);
+    if (!this.isLeaf) this.pool.learn(server, info.connect_urls ?? []);
     if (info.max_payload === this.maxPayloadBytes) return;
     this.maxPayloadBytes = info.max_payload;
     this.events.limitChanged();
   }
 
-  private onInfo(connection: NatsConnection, server: PooledServer): void {
+  private onInfo(connection: C, server: PooledServer): void {
     if (connection !== this.connection) return;
     this.heed(connection, server);
     if (connection.info?.ldm === true) void this.dialOn();
   }
 
   /** The server reports every subscription above its limit. Those that were sent together become one error. */
-  private async onServerError(connection: NatsConnection, text: string): Promise<void> {
+  private async onServerError(connection: C, text: string): Promise<void> {
     const message = `NATS reports: ${text}`;
     if (!/^maximum subscriptions exceeded/i.test(text)) return this.report('UNREACHABLE', message);
     if (this.isReportingLimit) return;
@@ -284,40 +259,7 @@ export class NatsLane implements MovableLane {
     );
   }
 
-  private onViolation({ operation, subject }: Violation): void {
-    const error = new RingraftError('DENIED', `NATS refuses this user the ${operation} to ${subject}`, {
-      fields: { subject },
-    });
-    const deaf = [...this.listeners].filter((listener) => operation === 'subscription' && listener.subject === subject);
-    const isKnown = deaf.length > 0 && deaf.every(({ refusal }) => refusal !== undefined);
-    for (const listener of deaf) listener.refusal = error;
-    if (deaf.length > 0) void this.listenAgain();
-    if (!isKnown) this.events.failed(this.name, error);
-  }
-
-  /** Retries denied subscriptions until the server allows them all. */
-  private async listenAgain(): Promise<void> {
-    if (this.isListeningAgain) return;
-    this.isListeningAgain = true;
-    for (;;) {
-      await this.pause(listenAgainMs);
-      const { connection } = this;
-      const deaf = [...this.listeners].filter(({ refusal }) => refusal !== undefined);
-      if (deaf.length === 0 || this.isClosed) break;
-      if (connection === undefined) continue;
-      const tried = new Map(deaf.map((listener) => [listener, listener.refusal]));
-      for (const listener of deaf) {
-        unsubscribe(listener);
-        this.listen(listener, connection);
-      }
-      // The server sends a denial before the pong.
-      if (!(await connection.flush())) continue;
-      for (const [listener, refusal] of tried) if (listener.refusal === refusal) listener.refusal = undefined;
-    }
-    this.isListeningAgain = false;
-  }
-
-  private onEnd(connection: NatsConnection, error: unknown): void {
+  private onEnd(connection: C, error: unknown): void {
     if (connection !== this.connection || this.isClosed) return;
     const next = this.spare && this.reserved;
     this.connection = undefined;
@@ -346,7 +288,7 @@ export class NatsLane implements MovableLane {
       // A leaf lane has no `open` that would report a port with the wrong settings.
       const isWrongPort = this.isLeaf && all.some((one) => one.isRejection !== undefined);
       const isRefused =
-        /refused|cannot|expired/.test(error.message) || (this.isLeaf && all.some((one) => one.isRejection));
+        isRingraftError(refusals) || all.some((one) => one.isPersistent || (this.isLeaf && one.isRejection));
       // The server may have been restarted with `handshake_first`.
       const isOutOfOrder = this.usesTls && all.some((one) => one.isOutOfOrder);
       if ((isRefused || isOutOfOrder || isWrongPort) && error.message !== told && this.connection === undefined) {
@@ -368,35 +310,6 @@ export class NatsLane implements MovableLane {
 
   private get isClosed(): boolean {
     return this.closing.signal.aborted;
-  }
-
-  private listen(listener: Listener, connection: NatsConnection): void {
-    const subscription = connection.subscribe(listener.subject, listener.queue, listener.callback);
-    listener.on = [...listener.on.filter((other) => !other.connection.isClosed), { subscription, connection }];
-  }
-
-  subscribe(subject: string, queue: string | undefined, callback: (message: BusMessage) => void): BusSubscription {
-    const listener: Listener = { subject, queue, callback, on: [], refusal: undefined };
-    this.listeners.add(listener);
-    if (this.connection !== undefined && !this.isClosed) this.listen(listener, this.connection);
-    return {
-      get refusal() {
-        return listener.refusal;
-      },
-      unsubscribe: () => {
-        this.listeners.delete(listener);
-        unsubscribe(listener);
-      },
-      drain: async () => {
-        this.listeners.delete(listener);
-        await Promise.all(listener.on.map(({ subscription, connection }) => connection.drain(subscription)));
-      },
-    };
-  }
-
-  async flush(): Promise<void> {
-    if ((await this.connection?.flush()) !== true)
-      throw new RingraftError('UNREACHABLE', 'the connection to NATS is lost');
   }
 
   /** Sends what is pending, then closes the connection. */

@@ -98,14 +98,18 @@ const sharedOptions = knownOptions({
   ...kinds,
 });
 
+export function wrongInboxPrefix(prefix: string | undefined): RingraftError | undefined {
+  if (!prefix?.split('.').some((token) => token === '*' || token === '>' || /\s/.test(token))) return undefined;
+  return new RingraftError('BAD_REQUEST', 'the option inboxPrefix must have no wildcard and no white space');
+}
+
 export function wrongNatsOption(options: NatsOptions): RingraftError | undefined {
   const isShared = object.accepts(options) && 'cluster' in options;
   const wrong = wrongOption(options, isShared ? sharedOptions : natsOptions);
   if (wrong !== undefined) return wrong;
   if (options.servers === undefined) return new RingraftError('BAD_REQUEST', 'the option servers is missing');
-  if (options.inboxPrefix?.split('.').some((token) => token === '*' || token === '>' || /\s/.test(token))) {
-    return new RingraftError('BAD_REQUEST', 'the option inboxPrefix must have no wildcard and no white space');
-  }
+  const wrongPrefix = wrongInboxPrefix(options.inboxPrefix);
+  if (wrongPrefix !== undefined) return wrongPrefix;
   if (!object.accepts(options.tls)) return wrongSecret(options);
   return wrongOption(options.tls, tlsOptions) ?? wrongSecret(options) ?? wrongSecret(options.tls ?? {}, 'tls.');
 }

@@ -9,6 +9,7 @@
  */
 import { emptyBytes } from '../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from './bus.js';
+import { answerable } from './connection.js';
 import { parseHeaders, reportsNoResponders } from './nats-headers.js';
 
 /** The handlers must not throw: Node.js would go on reading into the buffer of the previous read. */
@@ -82,12 +83,6 @@ function numberField(bytes: Buffer, field: number): number {
   }
   return number;
 }
-
-/**
- * A reply subject that is not UTF-8 cannot be answered. Its replacement characters would also take more bytes, and the
- * server closes a connection for a control line that is too long.
- */
-const answerable = (replyTo: string): string | undefined => (replyTo.includes('\ufffd') ? undefined : replyTo);
 
 const sizeOf = (field = ''): number => (/^\d+$/.test(field) ? Number(field) : Number.NaN);
 

@@ -4,7 +4,7 @@
  *   public key = base32(role:u8 key:32 bytes crc-16:u16le)
  *   seed       = base32(seed marker:5 bits role:8 bits 0:3 bits private key:32 bytes crc-16:u16le)
  *
- * It uses `node:crypto` alone, because the NATS libraries call `require`, which fails in a program that is bundled as an ES module.
+ * The `nats` package signs in JavaScript, which would add tens of milliseconds to every kvctl command.
  */
 import { createPrivateKey, createPublicKey, sign } from 'node:crypto';
 

@@ -8,7 +8,7 @@
  * 2. Only the messages on the lane drive the watch, so a slow publisher is no cut route either.
  */
 import { isRingraftError } from '../../base/index.js';
-import type { NatsConnection, ServerInfo } from './nats-connection.js';
+import type { Connection, ServerInfo } from './connection.js';
 import { isConnection } from './nats-dial.js';
 import type { NatsLane } from './nats-lane.js';
 import type { PooledServer } from './server-pool.js';
@@ -34,7 +34,7 @@ type Address = {
   dialsAtMessage: number;
 };
 
-type Observer = { readonly connection: NatsConnection; hasReceived: boolean; isPinging: boolean; missed: number };
+type Observer = { readonly connection: Connection; hasReceived: boolean; isPinging: boolean; missed: number };
 
 export class NatsRouteWatch implements RouteWatch {
   private readonly addresses = new WeakMap<PooledServer, Address>();
@@ -96,7 +96,7 @@ export class NatsRouteWatch implements RouteWatch {
     }
   }
 
-  private observe(server: string | undefined, connection: NatsConnection): void {
+  private observe(server: string | undefined, connection: Connection): void {
     const observer = { connection, hasReceived: true, isPinging: false, missed: 0 };
     this.observers.set(server, observer);
     connection.subscribe(this.subject, undefined, () => Object.assign(observer, { hasReceived: true, missed: 0 }));

@@ -12,14 +12,17 @@ import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { isRingraftError, pauseUnlessAborted, RingraftError, systemClock } from '../../base/index.js';
 import type { Bus, BusSubscription } from './bus.js';
+import type { ServerInfo } from './connection.js';
 import { LeafQueues, type QueueMember } from './leaf-queues.js';
-import type { NatsConnection, ServerInfo } from './nats-connection.js';
-import { dialNats, isConnection } from './nats-dial.js';
-import { attemptMsOf, endWhenSilent } from './nats-lane.js';
+import { isConnection } from './nats-dial.js';
+import { attemptMsOf } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
+import { endWhenSilent } from './pings.js';
 import { type PooledServer, ServerPool } from './server-pool.js';
 import { fitness, fitnessAmong, isJetStreamDefault, knowsRemoteStandbys, permits } from './standby-rules.js';
 import { testDefaultSubjects, testStandby } from './standby-test.js';
+import type { WireConnection } from './wire-connection.js';
+import { dialWire } from './wire-dial.js';
 
 /** The pause grows slowly, because behind a load balancer it takes several attempts to reach one server. */
 const retry = { firstMs: 50, factor: 1.5, maxMs: 30_000 };
@@ -163,7 +166,7 @@ export class StandbyLink {
     };
     const limits = { timeoutMs: attemptMsOf(options), signal: this.closing.signal };
     try {
-      const attempt = await dialNats(server, options, {
+      const attempt = await dialWire(server, options, {
         ...limits,
         lane: 'client',
         isLeaf: true,
@@ -180,7 +183,7 @@ export class StandbyLink {
     return undefined;
   }
 
-  private open(connection: NatsConnection): Link {
+  private open(connection: WireConnection): Link {
     const info = connection.info as ServerInfo;
     const link: Link = { queues: new LeafQueues(connection), info, defaultSubjects: 'untested' };
     let isRefused = false;

@@ -5,7 +5,7 @@
  * A server prefers its own clients to its leaf connections. Other servers of its cluster can tell the two apart from
  * 2.10.23 on, if the leaf connection has named a cluster of its own.
  */
-import type { ServerInfo, SubjectPermission } from './nats-connection.js';
+import type { ServerInfo, SubjectPermission } from './connection.js';
 import { covers, overlaps } from './subject-patterns.js';
 
 export function knowsRemoteStandbys({ version = '' }: ServerInfo): boolean {

@@ -1,8 +1,8 @@
 /** The self-test of a leaf connection as a standby. The node's client connection publishes the test messages. */
 import { emptyBytes, pause, systemClock } from '../../base/index.js';
 import type { Bus, BusMessage } from './bus.js';
+import type { ServerInfo } from './connection.js';
 import type { LeafQueues } from './leaf-queues.js';
-import type { ServerInfo } from './nats-connection.js';
 import { permits } from './standby-rules.js';
 
 const pollMs = 10;

@@ -37,7 +37,7 @@ export type TestClusterOptions = {
 /** The options with which `connect` reaches a test cluster. `config` is a path that `kvctl --config` takes too. */
 export type TestLogin = { readonly servers: string; readonly config: string };
 
-export type TestConnectOptions = Omit<StoreOptions, 'servers' | 'config'> & {
+export type TestConnectOptions = Omit<StoreOptions, 'servers' | 'config' | 'connection'> & {
   /** The application whose login is used. Default: the administrator's login. */
   readonly application?: string;
 };

@@ -29,7 +29,7 @@ const kvBucket =
 
 /** The options of each call. An empty string means that it has none, and refuses an object in their place. */
 export const optionsOutsideModel = {
-  connect: `servers config cluster maxInFlight name traceparent timeout ${login}`,
+  connect: `servers config connection cluster maxInFlight name traceparent timeout ${login}`,
   connectNats: `servers name connectTimeoutMs ${login}`,
   connectClient: 'cluster timeoutMs maxInFlight traceparent clock random ownsBus door node',
   'store.bucket': 'codec keys',

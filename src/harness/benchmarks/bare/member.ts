@@ -7,7 +7,7 @@
 import { constants, openSync, writeFileSync, writev } from 'node:fs';
 import { join } from 'node:path';
 import { emptyBytes, joined } from '../../../base/index.js';
-import { type BusMessage, connectNats } from '../../../protocol/transport/index.js';
+import { type BusMessage, connectWire } from '../../../protocol/transport/index.js';
 import { type EngineBatch, openEngine } from '../../../storage/engine/index.js';
 import { type Kind, memberCount, memberSubject, pairsIn, requestSubject } from './messages.js';
 
@@ -27,7 +27,7 @@ writeFileSync(logPath, Buffer.alloc(logBytes), { flush: true });
 const log = openSync(logPath, constants.O_RDWR | constants.O_DSYNC);
 const engine = openEngine('rocksdb', join(directory, `state-${self}`));
 await engine.open();
-const bus = await connectNats({ servers: [url], name: 'bare' }, ['client']);
+const bus = await connectWire({ servers: [url], name: 'bare' }, ['client']);
 
 const unwritten: { readonly payload: Buffer; readonly done: () => void }[] = [];
 let isWriting = false;

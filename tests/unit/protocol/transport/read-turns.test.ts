@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import test from '#ava';
-import { NatsConnection } from '../../../../src/protocol/transport/nats-connection.js';
+import { WireConnection } from '../../../../src/protocol/transport/wire-connection.js';
 
 test('a burst is read over many turns of the event loop', async (t) => {
   const count = 50_000;
@@ -13,8 +13,8 @@ test('a burst is read over many turns of the event loop', async (t) => {
   t.teardown(() => server.close());
   await once(server.listen(0, '127.0.0.1'), 'listening');
   let [received, inTurn, maxInTurn] = [0, 0, 0];
-  class Counting extends NatsConnection {
-    override onMessage(...message: Parameters<NatsConnection['onMessage']>): void {
+  class Counting extends WireConnection {
+    override onMessage(...message: Parameters<WireConnection['onMessage']>): void {
       super.onMessage(...message);
       received++;
       if (inTurn++ === 0) setImmediate(() => (inTurn = 0));

@@ -1,90 +1,30 @@
 /**
- * One connection to one NATS server. It never reconnects: `NatsLane` replaces it. `dialNats` takes it through the
- * greeting, TLS and the login.
- *
- * Invariants:
- * 1. Every promise that it returns settles when the connection ends, at the latest.
- * 2. Once it has ended, no handler is called and nothing is sent.
+ * One connection to one NATS server, with Ringraft's own reader and writer. It never reconnects: `NatsLane` replaces it.
+ * `dialWire` takes it through the greeting, TLS and the login.
  */
 import { createConnection, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import type { BusMessage, PublishOptions } from './bus.js';
+import {
+  type Connection,
+  type ConnectionEvents,
+  errorText,
+  isLoginRefusal,
+  NotNatsError,
+  parseInfo,
+  rethrowLater,
+  type ServerInfo,
+  type Subscription,
+  violationIn,
+} from './connection.js';
 import { formatHeaders } from './nats-headers.js';
 import { NatsReader, type ServerEvents } from './nats-reader.js';
 import { leafVerbs, NatsWriter } from './nats-writer.js';
-
-export type SubjectPermission = { readonly allow?: readonly string[]; readonly deny?: readonly string[] };
-
-/** The fields of the server's `INFO` that Ringraft uses. */
-export type ServerInfo = {
-  readonly max_payload: number;
-  /** The same on the client port and the leafnode port. */
-  readonly server_id?: string;
-  readonly version?: string;
-  readonly headers?: boolean;
-  readonly tls_required?: boolean;
-  readonly tls_available?: boolean;
-  readonly tls_verify?: boolean;
-  /** The text that a login with an nkey must sign. */
-  readonly nonce?: string;
-  readonly cluster?: string;
-  readonly connect_urls?: readonly string[];
-  /** Only a leafnode port sends it. */
-  readonly info_on_connect?: boolean;
-  /** The account that a leaf connection has joined. */
-  readonly remote_account?: string;
-  /** What a leaf connection's login may subscribe to. */
-  readonly import?: SubjectPermission;
-  /** What a leaf connection's login may publish to. */
-  readonly export?: SubjectPermission;
-  readonly jetstream?: boolean;
-  readonly domain?: string;
-  /** The server is in lame duck mode: it is about to shut down. */
-  readonly ldm?: boolean;
-};
-
-export type Violation = { readonly operation: 'publish' | 'subscription'; readonly subject: string };
+import { Pings } from './pings.js';
 
 const maxMessagesPerTurn = 2048;
 
-export type ConnectionEvents = {
-  /** The server has sent a new `info`. */
-  onInfo(): void;
-  onViolation(violation: Violation): void;
-  /** The subject has entered or left `interest`. */
-  onInterest?(subject: string): void;
-  /** Any other error that the server reports, unless it refuses the login and so ends the connection. */
-  onError(text: string): void;
-};
-
-export type Subscription = {
-  readonly id: number;
-  readonly subject: string;
-  readonly queue: string | undefined;
-  readonly handler: (message: BusMessage) => void;
-};
-
-/** The peer does not speak the NATS protocol. */
-export class NotNatsError extends Error {}
-
-/**
- * Whether a server error is a login refusal, such as "Authorization Violation" or "User Authentication Expired". An
- * authentication timeout is not.
- */
-export const isLoginRefusal = (said: string): boolean => /authorization|authentication (?!timeout)/i.test(said);
-
-const violationPattern = /^Permissions Violation for (Publish|Subscription) to "(\S+)"(?: using queue "(\S+)")?/i;
-
-function parseInfo(json: string): ServerInfo | undefined {
-  try {
-    const info = JSON.parse(json) as ServerInfo | null;
-    return typeof info?.max_payload === 'number' ? info : undefined;
-  } catch {
-    return undefined;
-  }
-}
-
-export class NatsConnection implements ServerEvents {
+export class WireConnection implements Connection, ServerEvents {
   /** Undefined until the server's greeting. */
   info: ServerInfo | undefined;
   /** The text of the server's error since its last `PONG`, unless that names a denied subject. */
@@ -93,10 +33,8 @@ export class NatsConnection implements ServerEvents {
   hasConnected = false;
   isEncrypted = false;
   isClosed = false;
-  /** The number of reads from the socket. While it grows, the server is alive. */
   reads = 0;
   events: ConnectionEvents | undefined;
-  /** Resolves when the connection has ended, with the cause unless either side simply closed it. */
   readonly closed: Promise<Error | undefined>;
   private onClosed: (cause: Error | undefined) => void = () => {};
   private onConnected: () => void = () => {};
@@ -106,8 +44,7 @@ export class NatsConnection implements ServerEvents {
   private writer: NatsWriter;
   private readonly subscriptions = new Map<number, Subscription>();
   private lastSubscriptionId = 0;
-  /** The callbacks of the pings that the server has not answered yet, oldest first. */
-  private readonly pings: ((isAnswered: boolean) => void)[] = [];
+  private readonly pings = new Pings();
 
   /** On a leaf connection: the subjects that have a subscriber outside a queue group. */
   readonly interest = new Set<string>();
@@ -170,6 +107,10 @@ export class NatsConnection implements ServerEvents {
     return this.hasConnected;
   }
 
+  get isGreeted(): boolean {
+    return this.info !== undefined;
+  }
+
   /** Resolves with undefined if the connection ends before the server's greeting. */
   async greeting(): Promise<ServerInfo | undefined> {
     if (this.info !== undefined) return this.info;
@@ -208,11 +149,15 @@ export class NatsConnection implements ServerEvents {
     if (!this.isClosed) this.writer.send(`${line}\r\n`);
   }
 
-  /** Returns false, and sends nothing, if the message with its headers exceeds the server's limit. */
+  get bytesBeforePing(): number {
+    return this.pings.bytesBeforeOldest;
+  }
+
   publish(subject: string, payload: Buffer | readonly Buffer[], bytes: number, options?: PublishOptions): boolean {
     const headers = options === undefined ? '' : formatHeaders(options.headers, options.status);
     const headerBytes = headers === '' ? 0 : Buffer.byteLength(headers);
     if (headerBytes + bytes > (this.info as ServerInfo).max_payload) return false;
+    this.pings.onPublish(headerBytes + bytes);
     if (!this.isClosed)
       this.writer.publish(subject, options?.replyTo || undefined, headers, headerBytes, payload, bytes);
     return true;
@@ -229,7 +174,6 @@ export class NatsConnection implements ServerEvents {
     if (this.subscriptions.delete(id)) this.send(`UNSUB ${id}`);
   }
 
-  /** Ends the subscription once the handler has received everything that the server had sent. */
   async drain({ id }: Subscription): Promise<void> {
     if (!this.subscriptions.has(id)) return;
     this.send(`UNSUB ${id}`);
@@ -237,28 +181,25 @@ export class NatsConnection implements ServerEvents {
     this.subscriptions.delete(id);
   }
 
-  /** Makes one round trip. Resolves with false if the connection ends first. */
   flush(): Promise<boolean> {
     if (this.isClosed) return Promise.resolve(false);
     this.send('PING');
-    return new Promise((resolve) => this.pings.push(resolve));
+    return this.pings.add();
   }
 
-  /** Closes gracefully, after everything in flight in both directions has arrived. */
   async close(): Promise<void> {
     for (const id of this.subscriptions.keys()) this.send(`UNSUB ${id}`);
     await this.flush();
     this.destroy();
   }
 
-  /** Closes at once. Output that the kernel has not accepted is lost. */
   destroy(cause?: Error): void {
     if (this.isClosed) return;
     this.isClosed = true;
     this.subscriptions.clear();
     this.socket.destroy();
     this.onClosed(cause);
-    for (const settle of this.pings.splice(0)) settle(false);
+    this.pings.failAll();
   }
 
   onMessage(subscriptionId: number, message: BusMessage): void {
@@ -283,7 +224,7 @@ export class NatsConnection implements ServerEvents {
     if (this.isClosed) return;
     try {
       if (name === 'INFO') this.onInfo(parseInfo(argument));
-      else if (name === '-ERR') this.onServerError(argument.replace(/^'(.*)'$/s, '$1'));
+      else if (name === '-ERR') this.onServerError(errorText(argument));
       else if (name === 'PING') this.send('PONG');
       else if (name === 'PONG') this.onPong();
       else if (this.isLeaf && (name === 'LS+' || name === 'LS-')) this.onInterest(argument, name === 'LS+');
@@ -308,7 +249,7 @@ export class NatsConnection implements ServerEvents {
   private onPong(): void {
     // The connection has survived any earlier error.
     this.lastError = undefined;
-    this.pings.shift()?.(true);
+    this.pings.settleOldest(true);
   }
 
   private onInfo(info: ServerInfo | undefined): void {
@@ -322,8 +263,8 @@ export class NatsConnection implements ServerEvents {
   }
 
   private onServerError(text: string): void {
-    const [, verb, subject, queue] = violationPattern.exec(text) ?? [];
-    if (verb === undefined || subject === undefined) {
+    const violation = violationIn(text);
+    if (violation === undefined) {
       this.lastError = text;
       // The text of a violation may quote a subject, which must not pass for a refusal of the login.
       const isRefused = isLoginRefusal(text) && !/^Permissions Violation/i.test(text);
@@ -332,17 +273,10 @@ export class NatsConnection implements ServerEvents {
       else this.events?.onError(text);
       return;
     }
-    const operation = verb.toLowerCase() as Violation['operation'];
+    const { operation, subject, queue } = violation;
     for (const denied of operation === 'subscription' ? this.subscriptions.values() : []) {
       if (denied.subject === subject && denied.queue === queue) this.unsubscribe(denied);
     }
-    this.events?.onViolation({ operation, subject });
+    this.events?.onViolation(violation);
   }
-}
-
-/** A handler's exception is a broken invariant and must stop the process, but it must not unwind through the reader. */
-function rethrowLater(bug: unknown): void {
-  queueMicrotask(() => {
-    throw bug;
-  });
 }

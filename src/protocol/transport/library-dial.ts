@@ -1,0 +1,197 @@
+/**
+ * Opens one connection with the `nats` package, which does the greeting, TLS and the login. Its reconnects are off,
+ * because they send stale messages, wait by the wall clock and outlast `close`. `NatsLane` replaces the connection.
+ *
+ * The package cannot abort an attempt, and leaves the socket open if the server never greets. So the attempt obtains
+ * that socket from Node.js, to observe and to close it. It never writes to it.
+ */
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { createConnection, isIPv6, type Socket } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { type Connection, errorText, NotNatsError, parseInfo, type ServerInfo } from './connection.js';
+import {
+  type DialProgress,
+  DialTimeout,
+  explain,
+  malformedLogin,
+  otherServer,
+  type Refusal,
+  untrusted,
+  withoutTls,
+  withRejection,
+} from './dial-refusal.js';
+import { LibraryConnection } from './library-connection.js';
+import {
+  type Attempt,
+  type Dial,
+  type DialTarget,
+  dialAddresses,
+  isConnection,
+  tlsOptionsOf,
+  withCurrentLogin,
+} from './nats-dial.js';
+import type { Auth, ConnectionOptions, NatsConnection } from './nats-package.js';
+
+type NatsPackage = typeof import('./nats-package.js');
+
+const socketChannel = 'net.client.socket';
+const maxGreetingBytes = 1024 * 1024;
+
+class LibraryAttempt implements DialProgress {
+  hasConnected = false;
+  isGreeted = false;
+  isEncrypted = false;
+  lastError: string | undefined;
+  /** A proxy ends TLS, so the greeting does not mention it. The package cannot connect to such a server. */
+  isBehindTlsProxy = false;
+  private socket: Socket | undefined;
+  private greeting = '';
+  /** Set if this side has ended the attempt. */
+  private refusal: Refusal | undefined;
+
+  constructor(
+    private readonly nats: NatsPackage,
+    private readonly target: DialTarget,
+    private readonly requiresTls: boolean,
+  ) {}
+
+  /** The server offers TLS to an attempt without TLS options, so the package would verify it as "localhost". */
+  get lacksTlsOptions(): boolean {
+    return this.isEncrypted && !this.requiresTls;
+  }
+
+  async run(): Promise<Attempt<LibraryConnection>> {
+    const { end, options, settings } = this.target;
+    end.addEventListener('abort', () => this.socket?.destroy());
+    try {
+      const client = await (options.tls?.handshakeFirst === true ? this.connectTlsFirst() : this.connect());
+      const connection = new LibraryConnection(client, this.nats.headers, this.socket, this.isEncrypted);
+      void connection.closed.then(() => client.close());
+      if (settings.accepts?.(connection.info as ServerInfo) !== false) return connection;
+      connection.destroy();
+      return withRejection(otherServer, this);
+    } catch (error) {
+      this.socket?.destroy();
+      return withRejection(this.refusal ?? this.refusalOf(end.aborted ? new DialTimeout() : (error as Error)), this);
+    }
+  }
+
+  private async connect(): Promise<NatsConnection> {
+    // The package creates its socket before this turn ends, and no other code runs in it.
+    await nextTurn();
+    this.target.end.throwIfAborted();
+    const onSocket = (message: unknown): void => {
+      if (this.socket === undefined) this.observe((message as { readonly socket: Socket }).socket);
+    };
+    subscribe(socketChannel, onSocket);
+    process.nextTick(() => unsubscribe(socketChannel, onSocket));
+    return this.nats.connect(this.connectOptions());
+  }
+
+  /** The package passes its TLS options on to Node.js, which accepts a socket among them. */
+  private async connectTlsFirst(): Promise<NatsConnection> {
+    const socket = createConnection({ host: this.target.address, port: this.target.server.port, noDelay: true });
+    this.socket = socket;
+    await new Promise((resolve, reject) => socket.on('connect', resolve).on('error', reject).on('close', reject));
+    this.hasConnected = true;
+    this.isEncrypted = true;
+    return this.nats.connect(this.connectOptions({ handshakeFirst: true, socket }));
+  }
+
+  private observe(socket: Socket): void {
+    this.socket = socket;
+    socket.once('connect', () => {
+      this.hasConnected = true;
+      // The package removes all listeners now, and again after the greeting.
+      process.nextTick(() => socket.on('data', (bytes: Buffer) => this.onGreeting(bytes)));
+    });
+  }
+
+  private onGreeting(bytes: Buffer): void {
+    if (this.isGreeted) return;
+    this.greeting += bytes.toString('latin1');
+    if (this.greeting.length > maxGreetingBytes) this.socket?.destroy(new NotNatsError('the greeting is too long'));
+    const [, json = '', error] = /^INFO (.*)\r\n(?:-ERR (.*)\r\n)?/i.exec(this.greeting) ?? [];
+    const info = parseInfo(json);
+    if (info === undefined) return;
+    this.isGreeted = true;
+    this.isEncrypted = info.tls_required === true || info.tls_available === true;
+    // A server at its connection limit hangs up at once, and the package reports only its failed write.
+    this.lastError = error && errorText(error);
+  }
+
+  private connectOptions(moreTls?: object): ConnectionOptions {
+    const { address, server, options, settings } = this.target;
+    return {
+      servers: `${isIPv6(address) ? `[${address}]` : address}:${server.port}`,
+      name: `${options.name} (${settings.lane})`,
+      authenticator: (nonce) => this.credentials(nonce),
+      ...(this.requiresTls && { tls: { ...this.tlsOptions(), ...moreTls } }),
+      // The package would query DNS directly, and miss the hosts file.
+      resolve: false,
+      reconnect: false,
+      ignoreClusterUpdates: true,
+      // `target.end` and `endWhenSilent` decide when a server is too slow.
+      timeout: 2 * settings.timeoutMs,
+      maxPingOut: Number.MAX_SAFE_INTEGER,
+    };
+  }
+
+  private tlsOptions(): object {
+    try {
+      return tlsOptionsOf(this.target.options, this.target.server);
+    } catch (cause) {
+      this.refusal = untrusted(cause);
+      throw cause;
+    }
+  }
+
+  private credentials(nonce: string | undefined): Auth {
+    this.isGreeted = true;
+    if (this.lacksTlsOptions) throw new Error("the server's name is not verified");
+    try {
+      return this.target.login(nonce) as Auth;
+    } catch (cause) {
+      this.refusal = malformedLogin(cause);
+      throw cause;
+    }
+  }
+
+  private refusalOf(error: Error): Refusal {
+    const { ErrorCode, NatsError } = this.nats;
+    if (error instanceof DialTimeout) return explain(this, error);
+    // Errors of sockets and of TLS have a code. The package's error for a malformed greeting has none.
+    if (!(error instanceof NatsError)) return explain(this, 'code' in error ? error : new NotNatsError(error.message));
+    switch (error.code) {
+      case ErrorCode.ServerOptionNotAvailable:
+        this.isBehindTlsProxy = this.isEncrypted;
+        return withoutTls;
+      case ErrorCode.Tls:
+        return untrusted(error.chainedError ?? error);
+      case ErrorCode.Timeout:
+        return explain(this, new DialTimeout());
+      case ErrorCode.ConnectionRefused:
+        // It also has this code if the peer hangs up.
+        return explain(this, this.hasConnected ? undefined : error.chainedError);
+      default:
+        this.lastError = errorText(error.message);
+        return explain(this, error);
+    }
+  }
+}
+
+async function open(nats: NatsPackage, target: DialTarget): Promise<Attempt<Connection>> {
+  const first = new LibraryAttempt(nats, target, target.wantsTls);
+  const outcome = await first.run();
+  if (isConnection(outcome)) return outcome;
+  // The package takes TLS options only together with the requirement of TLS.
+  if (first.lacksTlsOptions) return new LibraryAttempt(nats, target, true).run();
+  if (!first.isBehindTlsProxy) return outcome;
+  const { openWire } = await import('./wire-dial.js');
+  return target.end.aborted ? outcome : openWire(target, true);
+}
+
+export const dialLibrary: Dial<Connection> = async (server, options, settings) => {
+  const nats = await import('./nats-package.js');
+  return dialAddresses(server, withCurrentLogin(options), settings, (target) => open(nats, target));
+};

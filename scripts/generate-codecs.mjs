@@ -43,6 +43,7 @@ const roots = {
 const options = {
   OperationBatch: { latin1: ['clientId'], omissible: ['notAfterMs', 'mapBranches'] },
   Operation: { sparse: ['lease', 'trace', 'keepsTtl', 'stamp', 'callSequence', 'writer', 'predecessor'] },
+  OperationResult: { sparse: ['reason'] },
   ResultBatch: { omissible: ['wallMs'] },
   CommandBatch: {
     sparse: ['failoverNumber'],

@@ -10,6 +10,7 @@ export type BulkErrorIn = (outcomes: readonly Settled<unknown>[]) => Error | und
 export class BulkOutcomes<T> {
   /** Rejects if the bucket does not exist. */
   readonly all: Promise<Settled<T>[]>;
+  submittedMs: number | undefined = undefined;
   private readonly outcomes: Settled<T>[];
   private finish: () => void = () => {};
 

@@ -25,12 +25,15 @@ export type Abortable = { readonly [abortSignal]?: AbortSignal | undefined };
 
 /** The internal option with which a node passes on the order that an application's client has given a call. */
 export const callOrder = Symbol('callOrder');
-export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'>>;
+export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'>> & {
+  /** For a read in a key's batch, which must get its first result again if the batch is resent to another node. */
+  readonly requestId?: string | undefined;
+};
 
 /** Takes a client's calls. */
 export type CallSink = Pick<CallScheduler, 'submit' | 'close'>;
 
-export type CallLimits = { readonly maxInFlight: number; readonly maxBulkInFlight: number };
+export type CallLimits = { readonly maxInFlight: number; readonly maxBulkInFlight: number; readonly writer?: number };
 
 /** For a program's client, whose calls on one key keep their order. */
 export const orderedCalls = (transport: Transport, clock: Clock, random: Random, limits: CallLimits): CallScheduler =>

@@ -14,7 +14,7 @@ export {
   wrongBatchOperation,
   wrongConnectOption,
 } from './accepted-options.js';
-export { batchResult, operationIn, valueIn } from './batch.js';
+export { batchResult, valueIn } from './batch.js';
 export { BulkOutcomes } from './bulk-outcomes.js';
 export { CallDeadline } from './call-deadline.js';
 export { abortedError } from './calls/aborts.js';
@@ -56,7 +56,6 @@ export {
 export { batchOverheadBytes, fitsMessage, operationBytes } from './operation-size.js';
 export { filtering } from './option-descriptions.js';
 export { addExpiries } from './page-expiries.js';
-export { RequestQueue } from './request-queue.js';
 export { asMerged, factsOf, isGone, levelOf, toPutResult, toScanItem } from './results.js';
 export {
   attemptTimeout,

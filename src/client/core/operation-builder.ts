@@ -100,6 +100,7 @@ export function writeOperation(
     maxStalenessMs: 0,
     maxOldValueBytes: tellsOldValue ? checkedOldValueBytes(options.maxOldValueBytes) : 0,
     merging: emptyBytes,
+    callSequence: 0,
   };
   setCondition(operation, options);
   if (options.keepTtl === true) operation.keepsTtl = true;

@@ -13,7 +13,11 @@ export class Client extends RoutingClient {
   constructor(deps: RoutingDeps, options: ConnectOptions) {
     super(deps, options, true);
     const maxInFlight = options.maxInFlight ?? defaultMaxInFlight;
-    this.calls = orderedCalls(this.transport, deps.clock, deps.random, { maxInFlight, maxBulkInFlight: maxInFlight });
+    this.calls = orderedCalls(this.transport, deps.clock, deps.random, {
+      maxInFlight,
+      maxBulkInFlight: maxInFlight,
+      writer: this.writer,
+    });
   }
 }
 

@@ -7,7 +7,7 @@
  * 2. A link's `outstanding` is the number of attempts on that node that are not yet answered, refused or abandoned.
  */
 import { assert } from '../../base/index.js';
-import { attemptTimeout, NumberedTable } from '../core/index.js';
+import { NumberedTable } from '../core/index.js';
 import type { NodeLink } from './node-link.js';
 import { type LostAttempt, OperationState, type PendingOperation } from './pending-operation.js';
 
@@ -32,7 +32,6 @@ export class Attempts {
     link.outstanding++;
     pending.attempts++;
     pending.state = OperationState.Sent;
-    pending.dueMs = sentMs + attemptTimeout.delayMs(pending.silences);
   }
 
   /** Records the response time of an attempt with its node. Lost attempts count too, since they are the slowest. */

@@ -11,7 +11,7 @@ import type { Operation } from '../../protocol/wire/index.js';
 import { batchOverheadBytes, operationBytes } from '../core/index.js';
 import type { BatchRouter } from './batch-router.js';
 import type { NodeLink } from './node-link.js';
-import type { PendingOperation } from './pending-operation.js';
+import { OperationState, type PendingOperation } from './pending-operation.js';
 import type { SequenceWindow } from './sequence-window.js';
 
 const maxBatchOperations = 1024;
@@ -52,10 +52,7 @@ export class BatchSender {
     private readonly onTooLarge: (requestId: number, error: RingraftError) => void,
   ) {}
 
-  /**
-   * Sends everything in `link.outgoing`. `onSend` is called for each operation just before it is sent, and sets its
-   * `dueMs`.
-   */
+  /** Sends everything in `link.outgoing`. `onSend` is called for each operation just before it is sent. */
   send(link: NodeLink<PendingOperation>, onSend: (pending: PendingOperation) => void): void {
     const { outgoing } = link;
     link.outgoing = [];
@@ -77,6 +74,8 @@ export class BatchSender {
         ackedBelow = this.sequences.nextSequence;
         bytes = batchOverheadBytes;
       }
+      // The failure of another operation may have cancelled it.
+      if (pending.state === OperationState.Settled) continue;
       onSend(pending);
       operations = withItem(operations, isShared ? { ...pending.operation } : pending.operation);
       if (pending.isMerging) givenUpMs = Math.min(givenUpMs, pending.dueMs);

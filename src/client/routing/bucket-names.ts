@@ -95,16 +95,6 @@ export class BucketNames {
     return this.isSame(bucket, next) ? undefined : next;
   }
 
-  /**
-   * Handles an operation that the client refused because of the bucket's kind. Retries it if a fresh map gives the name
-   * to another bucket, and otherwise throws `refusal`.
-   */
-  async refuse<T>(bucket: MapBucket, refusal: unknown, attempt: (next: MapBucket) => Promise<T>): Promise<T> {
-    const next = await this.successorOf(bucket);
-    if (next === undefined) throw refusal;
-    return attempt(next);
-  }
-
   /** The bucket that has the name now that `gone` is removed, if any. */
   async after(gone: MapBucket): Promise<MapBucket | undefined> {
     const { maps, routes, clock, timeoutMs } = this.parts;

@@ -4,7 +4,7 @@
  */
 import { checkedOptions, isRingraftError, type Random } from '../../base/index.js';
 import type { Bus, Inbox } from '../../protocol/transport/index.js';
-import type { ClusterMapAnswer, MapBucket } from '../../protocol/wire/index.js';
+import { type ClusterMapAnswer, type MapBucket, writerOfClient } from '../../protocol/wire/index.js';
 import type {
   BatchOperation,
   BatchResult,
@@ -26,12 +26,14 @@ import { BucketFinds } from './bucket-finds.js';
 import { BucketNames, mapFreshMs } from './bucket-names.js';
 import { BucketScans } from './bucket-scans.js';
 import { BulkOperations } from './bulk-operations.js';
+import { CallOrdering } from './call-order.js';
 import { newClientId } from './client-id.js';
 import type { ClosableClock } from './closable-clock.js';
 import { copyCalls } from './copy-calls.js';
 import { LevelWait } from './feature-gates.js';
-import { runKeyBatch } from './key-batch.js';
+import { KeyBatch } from './key-batch.js';
 import { KeyRouter } from './key-router.js';
+import { LinkBacklog } from './link-backlog.js';
 import type { MapSource } from './map-source.js';
 import { hadNoEffect, lookupErrorIn, MapWaits } from './map-waits.js';
 import { OldValues } from './old-values.js';
@@ -75,6 +77,8 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   protected readonly transport: Transport;
   /** @internal */
   protected readonly deps: RoutingDeps;
+  /** @internal The writer of this client's own calls. */
+  protected readonly writer: number;
   private readonly pipeline: OperationPipeline;
   private readonly administration: Administration;
   private readonly replicas: ReplicaReads;
@@ -110,20 +114,32 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const checkOpen = (): void => this.ending.checkOpen();
     this.buckets = new BucketNames({ cluster, maps, routes, clock, timeoutMs, checkOpen });
     const clientId = newClientId(random);
+    this.writer = writerOfClient(clientId);
     const newIdentity = (): string => newClientId(random);
     const levels = new LevelWait(deps);
     const oldValues = new OldValues({ routes, maxPayloadBytes: () => bus.maxPayloadBytes, newIdentity });
     const seen = new SeenIndexes();
     const presence = new Presence({ bus, clock, routes, home: door?.nodeId });
+    const backlog = new LinkBacklog(bus, clock);
     this.pipeline = new OperationPipeline({
-      ...{ bus, clock, random, routes, clientId, door, node, seen, presence },
+      ...deps,
+      clientId,
+      door,
+      node,
+      seen,
+      presence,
+      backlog,
       onMapDoubted: () => this.doubtMap(),
       nearestFor: ({ operation }, route) => this.replicas.nearestFor(operation, route),
       onMapOutdated: () => this.doubtMap(mapStaleMs),
     });
     this.administration = new Administration(options.cluster, inbox, clock, maps, clientId);
     const replicas = new ReplicaReads({
-      ...{ bus, clock, routes, clientId, door, seen },
+      ...deps,
+      clientId,
+      door,
+      seen,
+      backlog,
       replySubject: (token) => inbox.subjectOf(token),
       onMapOutdated: () => this.doubtMap(mapStaleMs),
       onMapDoubted: () => this.doubtMap(),
@@ -135,7 +151,8 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const lead = submitter.submit;
     const reads = new Reads({ clock, routes, replicas, lead });
     const waits = new MapWaits({ ...deps, buckets, levels, timeoutMs, isClosed: () => this.ending.isOver });
-    const keys = new KeyRouter({ ...deps, waits, pipeline, submitter, reads, unique, checkOpen });
+    const order = new CallOrdering(routes, lead, this.writer);
+    const router = new KeyRouter({ ...deps, order, waits, pipeline, submitter, reads, unique, checkOpen });
     const bulk = new BulkOperations({
       buckets,
       timeoutMs,
@@ -170,8 +187,8 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const transactions = new Transactions({ ...deps, levels, buckets, timeoutMs, steps: () => this.steps });
     const transactionCalls = new TransactionCalls({ transactions, checkOpen });
     this.transport = {
-      send: (call) => keys.send(call),
-      sendInOrder: (calls) => void runKeyBatch(keys, calls),
+      send: (call) => router.send(call),
+      sendInOrder: (calls) => new KeyBatch({ clock, router, waits, pipeline, submitter, order }, calls).startRound(),
       transact: (calls) => void transactionCalls.run(calls),
       flush: () => pipeline.untilSent().then(() => bus.flush('client')),
       isConnected: () => bus.isConnected('client'),

@@ -1,5 +1,5 @@
 /** Runs single-key calls: finds the bucket, builds the operation, and passes it to the pipeline or to the replicas. */
-import { type Clock, type Happened, isRingraftError, type RingraftError, wrongOption } from '../../base/index.js';
+import { type Clock, type Happened, isRingraftError, RingraftError, wrongOption } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import { encodeTrace, type MapBucket, type Operation, traceParentIn } from '../../protocol/wire/index.js';
@@ -17,10 +17,11 @@ import {
 } from '../core/index.js';
 import { optionsIn } from './bucket-names.js';
 import { OperationCall } from './bulk-operations.js';
+import type { CallOrdering } from './call-order.js';
 import type { MapWaits } from './map-waits.js';
 import { errorOfLostHistory } from './operation-errors.js';
 import type { OperationPipeline } from './operation-pipeline.js';
-import type { PendingOperation } from './pending-operation.js';
+import { OperationState, type PendingOperation } from './pending-operation.js';
 import { checkReplicaOptions, isPlain, type Reads } from './reads.js';
 import { type CallRouter, RoutedCall } from './routed-call.js';
 import type { RoutingTable } from './routing-table.js';
@@ -34,6 +35,7 @@ export type KeyRouterDeps = {
   readonly waits: MapWaits;
   readonly pipeline: OperationPipeline;
   readonly submitter: Submitter;
+  readonly order: CallOrdering;
   readonly reads: Reads;
   readonly unique: () => UniqueWrites;
   readonly checkOpen: () => void;
@@ -77,8 +79,9 @@ export class KeyRouter implements CallRouter {
   }
 
   private startIn(routed: RoutedCall, bucket: MapBucket): void {
-    const { pipeline, submitter, unique, waits } = this.deps;
+    const { order, submitter, waits } = this.deps;
     const { call } = routed;
+    const isOrdered = call.isWrite && bucket.merging === undefined && !(call instanceof OperationCall);
     routed.bucket = bucket;
     try {
       const operation = this.operationOf(call, bucket);
@@ -87,14 +90,42 @@ export class KeyRouter implements CallRouter {
         this.readReplicas(routed, operation, replicaOptions);
         return;
       }
+      if (isOrdered) order.stamp(operation, call);
       routed.pending = submitter.prepare(operation, call, routed, bucket.merging !== undefined);
     } catch (error) {
       if (!isRingraftError(error, 'BAD_REQUEST') || !mayFitOtherKind(call, bucket)) routed.reject(error as Error);
       else waits.afterRefusal(routed, bucket, error, this.resume(routed));
       return;
     }
-    if (call.bulk === undefined) unique().submit(routed.pending, pipeline);
-    else pipeline.submit(routed.pending);
+    if (routed.needsFence && isOrdered) this.submitFenced(routed, routed.pending);
+    else this.submit(routed.pending);
+  }
+
+  private submit(pending: PendingOperation): void {
+    const { pipeline, unique } = this.deps;
+    if (pending.sink.isBulk) pipeline.submit(pending);
+    else unique().submit(pending, pipeline);
+  }
+
+  private submitFenced(routed: RoutedCall, pending: PendingOperation): void {
+    this.fence(routed, pending, () => {
+      routed.needsFence = false;
+      // The client may have closed, or the cluster been rolled back, since the fence's response.
+      this.start(routed);
+    });
+  }
+
+  /** Fences the earlier calls on the key of the call's operation. If that fails, so does the operation. */
+  fence(routed: RoutedCall, pending: PendingOperation, onFenced: () => void): void {
+    const { call, scope } = routed;
+    const hasEnded = (): boolean => pending.state === OperationState.Settled;
+    this.deps.order.fence([pending.operation], call, this.leftMs(call), scope).then(
+      () => hasEnded() || onFenced(),
+      ({ code, message, fields }: RingraftError) => {
+        if (!hasEnded())
+          routed.fail(pending, new RingraftError(code, message, { happened: this.cancel(pending), fields }));
+      },
+    );
   }
 
   /** Throws if the call is invalid in this bucket. */

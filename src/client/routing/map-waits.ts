@@ -3,7 +3,7 @@
  *
  * Invariants:
  * 1. A wait ends with its call's deadline or cancellation.
- * 2. The calls of a bulk group share each lookup and its outcome, however late they are dispatched.
+ * 2. Calls that were made together share each lookup and its outcome, however late they are dispatched.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
@@ -38,10 +38,19 @@ export const hadNoEffect = (outcome: Settled<unknown>): outcome is Settled<unkno
 export const lookupErrorIn = (outcomes: readonly Settled<unknown>[]): Error | undefined =>
   outcomes.every(hadNoEffect) ? outcomes.find(({ error }) => lookupErrors.has(error))?.error : undefined;
 
+/** A call that is made later than this after a lookup began gets its own, since a node's map may lag. */
+const joinWithinMs = 50;
+const maxLookups = 256;
+
+type Lookup = {
+  readonly outcome: Promise<MapBucket | undefined> /** It serves the calls that were made before this time. */;
+  untilMs: number;
+  isRunning: boolean;
+};
 type Resume = (bucket: MapBucket) => void;
 
 export class MapWaits {
-  private readonly lookups = new WeakMap<object, Map<string, Promise<MapBucket | undefined>>>();
+  private readonly lookups = new Map<string, Lookup>();
 
   constructor(private readonly deps: MapWaitsDeps) {}
 
@@ -57,10 +66,11 @@ export class MapWaits {
     const { call } = routed;
     const feature = missingFeature(routes.map, call.method, call.options);
     const startMs = clock.nowMs();
+    const isShort = call.deadlineMs - startMs < 4 * mapFreshMs;
     const find = async (): Promise<MapBucket> => {
       if (feature !== undefined) await levels.until(feature, call.timeoutMs);
       // A call with little time cannot wait until the cached map is old enough to be fetched again.
-      else if (call.deadlineMs - startMs < 4 * mapFreshMs) await maps.fetch(timeoutMs);
+      else if (isShort) await maps.fetch(timeoutMs);
       return buckets.find(call.bucket);
     };
     const expired = (): Error => {
@@ -69,7 +79,7 @@ export class MapWaits {
       return asLookupError(isMissing ? buckets.notFound(call.bucket) : new RingraftError('UNREACHABLE', message));
     };
     const lookup = () => find().catch((error: Error) => Promise.reject(asLookupError(error)));
-    this.wait(routed, `find ${feature}`, lookup, expired, resume);
+    this.wait(routed, `find ${feature} ${feature ? call.timeoutMs : isShort} ${call.bucket}`, lookup, expired, resume);
   }
 
   /** After a node has reported that the bucket is gone. Fails the call with that error unless the name has a new bucket. */
@@ -106,11 +116,21 @@ export class MapWaits {
     this.shared(call, `${name} ${routes.generation}`, lookup).then(end, (error: Error) => end(undefined, error));
   }
 
-  private shared({ bulk }: KeyCall, name: string, lookup: () => Promise<MapBucket | undefined>) {
-    if (bulk === undefined) return lookup();
-    const lookups = this.lookups.get(bulk) ?? new Map<string, Promise<MapBucket | undefined>>();
-    const outcome = lookups.get(name) ?? lookup();
-    this.lookups.set(bulk, lookups.set(name, outcome));
-    return outcome;
+  private shared(call: KeyCall, name: string, start: () => Lookup['outcome']): Lookup['outcome'] {
+    const lookups = this.lookups;
+    const { clock } = this.deps;
+    const madeMs = call.bulk?.submittedMs ?? call.deadlineMs - call.timeoutMs;
+    const earlier = lookups.get(name);
+    // An unordered read is the copy of an earlier one, which it only tries to speed up.
+    const isCopy = !call.isWrite && call.access !== call;
+    if (earlier !== undefined && (madeMs < earlier.untilMs || (isCopy && earlier.isRunning))) return earlier.outcome;
+    const onEnd = (): void => {
+      lookup.isRunning = false;
+      lookup.untilMs = Math.min(lookup.untilMs, clock.nowMs());
+    };
+    const lookup: Lookup = { outcome: start().finally(onEnd), isRunning: true, untilMs: clock.nowMs() + joinWithinMs };
+    if (lookups.size === maxLookups) lookups.clear();
+    lookups.set(name, lookup);
+    return lookup.outcome;
   }
 }

@@ -1,18 +1,43 @@
 /** Converts a node's refusals, and timeouts, into the errors that callers see. */
-import { ConflictError, type ErrorCode, type Happened, RingraftError, type ShardId } from '../../base/index.js';
-import { codeOf, heldLeaseWords, locksHeldWords, type OperationResult } from '../../protocol/wire/index.js';
+import {
+  ConflictError,
+  type ErrorCode,
+  type Happened,
+  isRingraftError,
+  RingraftError,
+  type ShardId,
+} from '../../base/index.js';
+import {
+  codeOf,
+  heldLeaseWords,
+  locksHeldWords,
+  type OperationResult,
+  OrderRefusal,
+  RefusalReason,
+} from '../../protocol/wire/index.js';
 import { asMerged, factsOf } from '../core/index.js';
 import type { PendingOperation, Refusal } from './pending-operation.js';
 
+/** Whether a BUSY response will not change within a call's timeout. Nodes up to release 0.3 send only the text. */
+const isLasting = ({ reason, message }: OperationResult): boolean =>
+  reason
+    ? reason === RefusalReason.LeaseHeld || reason === RefusalReason.LocksHeld
+    : message.startsWith(heldLeaseWords) || message === locksHeldWords;
+
+/** Whether the shard refused the operation because its predecessor was not decided. */
+export const isOutOfOrder = (error: unknown): error is RingraftError =>
+  isRingraftError(error) && error.fields.isOutOfOrder === true;
+
 /** The reason to retry the attempt; undefined if the response is final. */
 export function refusalOf(result: OperationResult): Refusal | undefined {
+  if (result.code === OrderRefusal.ReadTooLarge) return 'busy';
   switch (codeOf(result.code)) {
     case 'NOT_LEADER':
     case 'NO_LEADER':
     case 'CLOSED':
       return 'noLeader';
     case 'BUSY':
-      return result.message.startsWith(heldLeaseWords) || result.message === locksHeldWords ? undefined : 'busy';
+      return isLasting(result) ? undefined : 'busy';
     case 'NO_QUORUM':
     case 'TIMEOUT':
       return 'noQuorum';
@@ -46,6 +71,16 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
   if (code === 'CONFLICT') {
     return conflictAt(result.revision, result.message);
   }
+  if (result.code === OrderRefusal.OutOfOrder) {
+    return new RingraftError('BUSY', 'an earlier call on the key has not ended', {
+      happened,
+      fields: { isOutOfOrder: true },
+    });
+  }
+  if (result.code === OrderRefusal.Fenced) {
+    // Another node may have forwarded a copy of the call before the fence was set.
+    return new RingraftError('TIMEOUT', 'the call was given up', { happened: pending.isWrite ? 'unknown' : 'no' });
+  }
   if (code === undefined) {
     const message = `the node answered with code ${result.code}, which this client does not know`;
     return new RingraftError('BAD_REQUEST', message, { happened: pending.isWrite ? 'unknown' : 'no' });
@@ -54,10 +89,11 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
   return new RingraftError(code, (result.message || `the node answered ${code}`) + earlier, { happened });
 }
 
-type LastKnown = { readonly code: ErrorCode; readonly why: string };
+/** The error at the deadline, by the last refusal. */
+type Causes = Readonly<Record<Refusal, { readonly code: ErrorCode; readonly why: string }>>;
 
 /** The errors for leaderless buckets, where any node can coordinate an operation. */
-const whyNoNode: Readonly<Record<Refusal, LastKnown>> = {
+export const whyNoNode: Causes = {
   noLeader: { code: 'UNREACHABLE', why: 'the nodes asked are stopping, or their disks are full' },
   unreachable: { code: 'UNREACHABLE', why: 'nobody listens on any node' },
   busy: { code: 'BUSY', why: 'the nodes asked are overloaded' },
@@ -66,22 +102,13 @@ const whyNoNode: Readonly<Record<Refusal, LastKnown>> = {
   none: { code: 'TIMEOUT', why: 'the operation never left this client' },
 };
 
-const lastKnown = (pending: PendingOperation): LastKnown => {
-  if (pending.isMerging) return whyNoNode[pending.refusal];
-  switch (pending.refusal) {
-    case 'noLeader':
-      return { code: 'NO_LEADER', why: 'the shard of the key has no leader' };
-    case 'unreachable':
-      return { code: 'NO_LEADER', why: 'nobody listens on any node that could lead the shard of the key' };
-    case 'busy':
-      return { code: 'BUSY', why: 'the leader of the key is overloaded' };
-    case 'noQuorum':
-      return { code: 'NO_QUORUM', why: 'the leader of the key reaches no majority' };
-    case 'wrongShard':
-      return { code: 'TIMEOUT', why: 'the nodes asked hold no replica of the shard of the key' };
-    case 'none':
-      return { code: 'TIMEOUT', why: 'the operation never left this client' };
-  }
+export const whyNoLeader: Causes = {
+  noLeader: { code: 'NO_LEADER', why: 'the shard of the key has no leader' },
+  unreachable: { code: 'NO_LEADER', why: 'nobody listens on any node that could lead the shard of the key' },
+  busy: { code: 'BUSY', why: 'the leader of the key is overloaded' },
+  noQuorum: { code: 'NO_QUORUM', why: 'the leader of the key reaches no majority' },
+  wrongShard: { code: 'TIMEOUT', why: 'the nodes asked hold no replica of the shard of the key' },
+  none: whyNoNode.none,
 };
 
 /** The error for a write that is too old to be resent safely (see `maxResendSpanMs`). */
@@ -107,7 +134,7 @@ export function errorOfLostRange(pending: PendingOperation, shardId: ShardId): R
 }
 
 /** The error for an operation whose deadline has passed. */
-export function errorOfDeadline(pending: PendingOperation, isConnected: boolean): RingraftError {
+export function errorOfDeadline(pending: PendingOperation, isConnected: boolean, causes: Causes): RingraftError {
   const { attempts } = pending;
   // A step of a longer call gets the time that is left, which is no whole number.
   const timeoutMs = Math.round(pending.timeoutMs);
@@ -121,7 +148,10 @@ export function errorOfDeadline(pending: PendingOperation, isConnected: boolean)
   if (attempts === 0 && !isConnected) {
     return new RingraftError('UNREACHABLE', `not connected to NATS for ${timeoutMs} ms`, { happened });
   }
-  const { code, why } = lastKnown(pending);
+  if (pending.refusal === 'none' && pending.chain !== undefined) {
+    return new RingraftError('TIMEOUT', `the call waited ${timeoutMs} ms for an earlier call on its key`, { happened });
+  }
+  const { code, why } = causes[pending.refusal];
   const cause = code === 'BUSY' && pending.refusalMessage !== '' ? ` (${pending.refusalMessage})` : '';
   return new RingraftError(code, `${why}${cause}; gave up after ${timeoutMs} ms`, { happened });
 }

@@ -1,72 +1,47 @@
 /**
- * The request pipeline of the direct client: admission, batching per node, responses, retries and deadlines.
+ * The request pipeline of the routing layer: sequences, batching per node, responses, retries and deadlines.
  *
  * Invariants:
  * 1. An operation is settled exactly once. A write keeps its sequence over all attempts; a read has none.
  * 2. Only a write whose shard's sequence window is full waits, and only for writes to that shard.
  * 3. There is no timer per operation. One sweep runs while any operation is live or waiting.
- * 4. A shard's leader executes a write once, however often it is sent. Leaderless buckets do not deduplicate, so an
- *    increment that may have been executed there is not resent.
+ * 4. An attempt is not lost while it, or its response, may still be queued on the link to the NATS server.
  * 5. Once the client learns that the cluster was rolled back or bootstrapped again, it sends no operation that was
  *    submitted before.
  */
-import { type Clock, type Happened, type NodeId, type Random, RingraftError, withItem } from '../../base/index.js';
-import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/index.js';
+import { type Clock, type Happened, type Random, RingraftError, withItem } from '../../base/index.js';
+import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
   decodeResultBatch,
   isStampRefusal,
   type OperationResult,
+  OrderRefusal,
   okCode,
   type ResultBatch,
 } from '../../protocol/wire/index.js';
-import {
-  attemptTimeout,
-  attemptTimeoutAt,
-  downMs,
-  maxHops,
-  maxResendSpanMs,
-  nodesPerBackoffStep,
-  probeAfterMs,
-  RequestQueue,
-  refusalBackoff,
-} from '../core/index.js';
-import { AnyNode } from './any-node.js';
+import { attemptTimeout, downMs, maxHops, maxResendSpanMs, probeAfterMs, refusalBackoff } from '../core/index.js';
 import { Attempts } from './attempts.js';
 import { BatchRouter } from './batch-router.js';
 import { BatchSender } from './batch-sender.js';
+import { LeaderRouting } from './leader-routing.js';
+import { LeaderlessRouting, type LeaderlessRoutingDeps } from './leaderless-routing.js';
+import { LiveRequests } from './live-requests.js';
 import { type NodeLink, silentMs } from './node-link.js';
-import {
-  errorOfAge,
-  errorOfDeadline,
-  errorOfLostHistory,
-  errorOfLostRange,
-  errorOfResult,
-  happenedSoFar,
-  refusalOf,
-} from './operation-errors.js';
-import { OperationState, type PendingOperation, type Refusal } from './pending-operation.js';
-import type { Presence } from './presence.js';
-import type { RoutingTable, ShardRoute } from './routing-table.js';
+import { errorOfAge, errorOfLostHistory, errorOfResult, happenedSoFar, refusalOf } from './operation-errors.js';
+import { OperationState, type PendingOperation } from './pending-operation.js';
+import type { RoutingStrategy } from './routing-strategy.js';
 import type { SeenIndexes } from './seen-indexes.js';
 import { SendPacing } from './send-pacing.js';
 import { SequenceWindow } from './sequence-window.js';
 import { WindowQueues } from './window-queues.js';
 
-export type PipelineParts = {
+export type PipelineParts = LeaderlessRoutingDeps & {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly random: Random;
-  readonly routes: RoutingTable;
   /** 8 random bytes as a latin1 string. */
   readonly clientId: string;
-  /** The channel to the node in this process, if there is one. */
-  readonly door: LocalChannel | undefined;
-  /** If set, all operations on leaderless buckets go to this node. */
-  readonly node: NodeId | undefined;
   readonly seen: SeenIndexes;
-  readonly presence: Presence;
-  /** Returns the nearest replicas of a read's key. Called only in a cluster with regions. */
-  readonly nearestFor: (read: PendingOperation, route: ShardRoute) => readonly NodeLink[];
   /** Called when the map or its leaders seem out of date. It is called often and must be cheap. */
   readonly onMapDoubted: () => void;
   /** Called when a node reports a different map epoch. It is called often and must be cheap. */
@@ -74,14 +49,15 @@ export type PipelineParts = {
 };
 
 export class OperationPipeline {
-  private readonly queue: RequestQueue<PendingOperation>;
+  private readonly live: LiveRequests<PendingOperation>;
   private readonly attempts = new Attempts();
   private readonly sequences = new SequenceWindow();
   private readonly waiting = new WindowQueues();
   private onSent: (() => void)[] = [];
   private readonly sender: BatchSender;
   private readonly pacing: SendPacing;
-  private readonly anyNode: AnyNode;
+  private readonly withLeader: RoutingStrategy;
+  private readonly leaderless: RoutingStrategy;
   private outgoing: PendingOperation[] = [];
   /**
    * The operations that were live when the client learned of a rollback or a new bootstrap of the cluster; undefined if
@@ -91,27 +67,23 @@ export class OperationPipeline {
   private readonly noteSent = (pending: PendingOperation): void => this.attempts.begin(pending);
 
   constructor(private readonly parts: PipelineParts) {
-    this.queue = new RequestQueue(parts.clock, (nowMs) => this.sweep(nowMs));
-    parts.routes.onNewArcs = (halves) => {
-      this.sequences.noteNewArcs();
+    this.live = new LiveRequests(parts.clock, (nowMs) => this.sweep(nowMs));
+    parts.routes.onNewArcs = (halves, changed) => {
+      this.sequences.noteNewArcs(changed);
       for (const pending of this.waiting.takeAll()) this.submit(pending);
       // After a split, the new shard's log indexes continue from those of its parent.
       for (const [half, whole] of halves) parts.seen.note(half, parts.seen.at(whole));
     };
-    this.anyNode = new AnyNode(parts.routes, parts.door?.nodeId, parts.node);
+    this.withLeader = new LeaderRouting(parts.routes, parts.door, this.attempts);
+    this.leaderless = new LeaderlessRouting(parts);
     const post = new BatchRouter(parts, (link, batch) => {
-      if (this.queue.isClosed) return;
+      if (this.live.isClosed) return;
       link.hear(parts.clock.nowMs());
       this.onResults(batch, link.lastHeardMs);
     });
     this.sender = new BatchSender(parts.bus, post, this.sequences, (id, error) => this.onTooLarge(id, error));
-    const load = () => ({ toSend: this.outgoing.length, inFlight: this.queue.live.size });
+    const load = () => ({ toSend: this.outgoing.length, inFlight: this.live.size });
     this.pacing = new SendPacing(parts.clock, load, () => this.flush(), parts.door);
-  }
-
-  /** The number of live and waiting operations. */
-  get unsettled(): number {
-    return this.queue.size;
   }
 
   /** Ignores an operation that has been cancelled. */
@@ -125,7 +97,7 @@ export class OperationPipeline {
   /** Ends the operation without calling its sink. Returns whether it may take effect. */
   cancel(pending: PendingOperation): Happened {
     const happened = happenedSoFar(pending);
-    this.settle(pending);
+    this.settle(pending, happened);
     return happened;
   }
 
@@ -143,23 +115,33 @@ export class OperationPipeline {
       if (!this.sequences.hasCapacity(pending.shard)) return false;
       pending.operation.sequence = this.sequences.take(pending.shard);
     }
-    this.queue.live.add(pending);
-    this.queue.scheduleSweep();
+    this.live.add(pending);
+    this.live.scheduleSweep();
     this.sendSoon(pending);
     return true;
   };
 
+  private strategyOf({ isMerging }: PendingOperation): RoutingStrategy {
+    return isMerging ? this.leaderless : this.withLeader;
+  }
+
   private sendSoon(pending: PendingOperation): void {
+    if (pending.chain !== undefined && pending.chain.head !== pending) {
+      hold(pending);
+      return;
+    }
     pending.state = OperationState.Outgoing;
     this.outgoing = withItem(this.outgoing, pending);
-    const { door, routes } = this.parts;
-    const mayBeLocal = door !== undefined && !pending.isMerging;
-    this.pacing.request(mayBeLocal && routes.routeAt(pending.ringPosition).leader?.id === door.nodeId);
+    this.pacing.request(this.strategyOf(pending).isLocal(pending));
   }
+
+  private readonly resume = (pending: PendingOperation | undefined): void => {
+    if (pending?.state === OperationState.BackingOff && !this.live.isClosed) this.sendSoon(pending);
+  };
 
   private flush(): void {
     const { outgoing } = this;
-    if (outgoing.length === 0 || this.queue.isClosed) return;
+    if (outgoing.length === 0 || this.live.isClosed) return;
     this.outgoing = [];
     const { routes, bus, clock } = this.parts;
     const nowMs = clock.nowMs();
@@ -168,26 +150,47 @@ export class OperationPipeline {
     for (let at = 0; at < outgoing.length; at++) {
       const pending = outgoing[at] as PendingOperation;
       if (pending.state !== OperationState.Outgoing) continue;
-      if (this.stranded?.has(pending)) {
-        this.fail(pending, errorOfLostHistory(happenedSoFar(pending)));
-        continue;
-      }
-      if (pending.attempts === 0) pending.firstSentWallMs = wallMs;
-      else if (pending.isUncertain && pending.isRemembered && wallMs - pending.firstSentWallMs > maxResendSpanMs) {
-        this.fail(pending, errorOfAge(pending));
-        continue;
-      }
-      const link = isConnected ? this.choose(pending, nowMs) : undefined;
-      if (link === undefined) this.backOff(pending);
+      const error = this.whyNotSent(pending, wallMs);
+      if (error !== undefined) this.fail(pending, error);
+      else if (pending.chain?.awaitsFence(pending, this.resume)) hold(pending);
       else {
-        link.outgoing = withItem(link.outgoing, pending);
-        if (pending.isMerging) link.noteTrial(nowMs);
+        const link = isConnected ? this.strategyOf(pending).choose(pending, nowMs) : undefined;
+        if (link === undefined) this.backOff(pending);
+        else if (pending.chain === undefined) this.assign(pending, link, nowMs, wallMs);
+        else this.assignChain(pending, link, nowMs, wallMs);
       }
-      pending.sentMs = nowMs;
-      pending.link = link ?? pending.link;
     }
-    for (const link of routes.allLinks) if (link.outgoing.length > 0) this.sender.send(link, this.noteSent);
+    for (const link of routes.allLinks) if (link.outgoing.length > 0) this.sendTo(link, nowMs);
     while (this.onSent.length > 0) this.onSent.pop()?.();
+  }
+
+  private whyNotSent(pending: PendingOperation, wallMs: number): RingraftError | undefined {
+    if (this.stranded?.has(pending)) return errorOfLostHistory(happenedSoFar(pending));
+    const isTooOld = pending.isUncertain && pending.isRemembered && wallMs - pending.firstSentWallMs > maxResendSpanMs;
+    return isTooOld ? errorOfAge(pending) : undefined;
+  }
+
+  private assign(pending: PendingOperation, link: NodeLink, nowMs: number, wallMs: number): void {
+    if (pending.attempts === 0) pending.firstSentWallMs = wallMs;
+    pending.state = OperationState.Outgoing;
+    pending.link = link;
+    pending.sentMs = nowMs;
+    pending.dueMs = nowMs + attemptTimeout.delayMs(pending.silences);
+    link.outgoing = withItem(link.outgoing, pending);
+    this.strategyOf(pending).onAttempt(pending);
+  }
+
+  private assignChain(head: PendingOperation, link: NodeLink, nowMs: number, wallMs: number): void {
+    const followers = head.chain?.takeFollowers(head, (next) => this.whyNotSent(next, wallMs) === undefined) ?? [];
+    this.assign(head, link, nowMs, wallMs);
+    for (const follower of followers) this.assign(follower, link, nowMs, wallMs);
+  }
+
+  private sendTo(link: NodeLink<PendingOperation>, nowMs: number): void {
+    const { outgoing } = link;
+    this.sender.send(link, this.noteSent);
+    const position = link.id === this.parts.door?.nodeId ? 0 : this.parts.backlog.position(nowMs);
+    if (position > 0) for (const pending of outgoing) pending.backlog = { position };
   }
 
   private onTooLarge(requestId: number, { code, message }: RingraftError): void {
@@ -197,28 +200,9 @@ export class OperationPipeline {
     this.fail(pending, new RingraftError(code, message, { happened: happenedSoFar(pending) }));
   }
 
-  private choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
-    const { routes, door } = this.parts;
-    if (!pending.isMerging) {
-      const shard = routes.routeAt(pending.ringPosition);
-      // Only the first attempt goes to a local follower. It redirects what it cannot serve.
-      const isLocal = pending.attempts === 0 && door?.isOpen && door.servesAsFollower?.(pending.operation, shard.id);
-      return isLocal ? routes.link(door.nodeId) : routes.choose(shard, pending.link, nowMs);
-    }
-    const route = routes.mergingRouteAt(pending.ringPosition);
-    const isByDistance =
-      routes.hasRegions && this.parts.node === undefined && !pending.isWrite && pending.link === undefined;
-    const near = isByDistance ? this.anyNode.chooseAmong(route, this.parts.nearestFor(pending, route)) : undefined;
-    const link = near ?? this.anyNode.choose(route, pending.link, nowMs, !pending.isRepeatable);
-    const { presence, node } = this.parts;
-    if (link === undefined || pending.isRepeatable || node !== undefined || !presence.hasRoutes) return link;
-    const mayWait = pending.deadlineMs - nowMs > pending.timeoutMs / 2;
-    return presence.proven(link, route, nowMs) ?? (mayWait ? undefined : link);
-  }
-
   /** A node answered a ping, so the increments that were waiting for a reachable node can be sent. */
   private onPong(): void {
-    for (const pending of this.queue.live.all) {
+    for (const pending of this.live.all) {
       if (pending.state === OperationState.BackingOff && pending.attempts === 0) this.sendSoon(pending);
     }
   }
@@ -226,7 +210,7 @@ export class OperationPipeline {
   /** Handles a message on the reply subject of a `NodeLink`. */
   onMessage(token: string, message: BusMessage): void {
     const link = this.parts.routes.linkOfToken(token);
-    if (link === undefined || this.queue.isClosed) return;
+    if (link === undefined || this.live.isClosed) return;
     if (message.noResponders) {
       if (link.isProbe(token)) {
         this.onNoResponders(link, false);
@@ -261,72 +245,39 @@ export class OperationPipeline {
   private onResult(result: OperationResult, nowMs: number): void {
     const pending = this.attempts.operationOf(result.requestId);
     if (pending === undefined) return;
-    if (result.code === okCode && !pending.isMerging) this.attempts.noteAnswer(pending, result.requestId, nowMs);
+    const { code } = result;
+    if (code === okCode) this.strategyOf(pending).onSuccess(pending, result.requestId, nowMs);
     const isCurrent = this.attempts.end(pending, result.requestId);
-    if (result.code === okCode || isStampRefusal(result.code)) {
-      const { sink } = pending;
+    // A leader with a full disk refuses a logged read without recording that, so another copy may have been decided.
+    const isReadRefused =
+      code === OrderRefusal.ReadTooLarge && (result.appliedIndex > 0 || !(pending.isUncertain || result.maybeHappened));
+    if (code === okCode || isStampRefusal(code) || isReadRefused) {
       if (isCurrent) this.pacing.noteAnswer(nowMs - pending.sentMs);
       if (result.appliedIndex > 0)
         this.parts.seen.note(this.parts.routes.routeAt(pending.ringPosition).id, result.appliedIndex);
-      this.settle(pending);
-      sink.succeed(pending, result);
-      return;
-    }
+      this.succeed(pending, result);
+    } else if (code === OrderRefusal.OutOfOrder && pending.chain !== undefined) {
+      if (result.maybeHappened) pending.maybeHappened = true;
+      if (isCurrent) this.sendSoon(pending);
+    } else this.onRefusal(pending, result, isCurrent, nowMs);
+  }
+
+  private onRefusal(pending: PendingOperation, result: OperationResult, isCurrent: boolean, nowMs: number): void {
+    const strategy = this.strategyOf(pending);
     const refusal = refusalOf(result);
-    if (refusal === 'noQuorum' && isNothing(pending, result) && !this.hasOther(pending, nowMs)) {
-      this.settle(pending);
-      pending.sink.succeed(pending, { ...result, code: okCode, message: '' });
-      return;
-    }
-    if (refusal === undefined || (pending.isMerging && this.isFinal(pending, refusal, result))) {
+    const verdict = refusal && strategy.verdictOn(pending, refusal, result, nowMs);
+    if (verdict === 'succeed') this.succeed(pending, { ...result, code: okCode, message: '' });
+    else if (refusal === undefined || verdict === 'fail') {
       const error = errorOfResult(pending, result);
       this.fail(pending, this.stranded?.has(pending) ? errorOfLostHistory(error.happened) : error);
-      return;
+    } else {
+      if (result.maybeHappened) pending.maybeHappened = true;
+      pending.refusal = refusal;
+      pending.refusalMessage = result.message;
+      if (!isCurrent) return;
+      if (refusal === 'wrongShard') this.parts.onMapDoubted();
+      this.sendElsewhere(pending, strategy.redirects(pending, refusal, result.leaderHint, nowMs));
     }
-    if (result.maybeHappened) pending.maybeHappened = true;
-    pending.refusal = refusal;
-    pending.refusalMessage = result.message;
-    if (isCurrent) this.retry(pending, refusal, result.leaderHint);
-  }
-
-  /**
-   * Whether a leaderless operation must fail now: it may have happened and cannot be repeated, or several nodes in a
-   * row have reported that there is no quorum, which is unlikely to change soon.
-   */
-  private isFinal(pending: PendingOperation, refusal: Refusal, { maybeHappened }: OperationResult): boolean {
-    return (maybeHappened && !pending.isRepeatable) || (refusal === 'noQuorum' && pending.hops >= maxHops);
-  }
-
-  /** Whether there is another node to try, which might reach more replicas. */
-  private hasOther(pending: PendingOperation, nowMs: number): boolean {
-    if (pending.hops >= maxHops) return false;
-    const other = this.choose(pending, nowMs);
-    return other !== undefined && other !== pending.link && !other.isDown(nowMs) && !other.isSilent(nowMs);
-  }
-
-  private retry(pending: PendingOperation, refusal: Refusal, hint: string): void {
-    const { routes, clock, onMapDoubted } = this.parts;
-    const link = pending.link as NodeLink;
-    if (pending.isMerging) {
-      // BUSY may mean that the request arrived after its deadline, so the next attempt gets more time.
-      if (refusal === 'busy') pending.silences++;
-      if (refusal === 'wrongShard') onMapDoubted();
-      this.sendElsewhere(pending, refusal !== 'busy');
-      return;
-    }
-    if (refusal === 'noLeader') {
-      const hasLeader = routes.onNotLeader(routes.routeAt(pending.ringPosition), link, hint, clock.nowMs());
-      if (hasLeader && pending.hops < maxHops) {
-        pending.hops++;
-        this.sendSoon(pending);
-        return;
-      }
-    }
-    if (refusal === 'wrongShard') {
-      routes.onSilent(routes.routeAt(pending.ringPosition), link);
-      onMapDoubted();
-    }
-    this.backOff(pending);
   }
 
   /** Retries at once if `isFree` and the hop limit allow it, and otherwise after a backoff. */
@@ -352,34 +303,51 @@ export class OperationPipeline {
     const nowMs = clock.nowMs();
     routes.onUnreachable(link, nowMs + downMs);
     onMapDoubted();
-    for (const pending of this.queue.live.all) {
+    for (const pending of this.live.all) {
       if (allRefused) this.attempts.endLost(pending, link);
       if (pending.state !== OperationState.Sent || pending.link !== link) continue;
       if (!allRefused && !pending.isRepeatable) continue;
       if (allRefused) this.attempts.end(pending, pending.operation.requestId);
       else this.attempts.lose(pending);
       pending.refusal = 'unreachable';
-      const next = this.choose(pending, nowMs);
+      const next = this.strategyOf(pending).choose(pending, nowMs);
       this.sendElsewhere(pending, next !== undefined && !next.isDown(nowMs));
     }
   }
 
-  private deadlineError(pending: PendingOperation, isConnected: boolean): RingraftError {
-    const { routes } = this.parts;
-    const { id } = routes.routeAt(pending.ringPosition);
-    const isLost = pending.refusal === 'wrongShard' && !pending.isMerging && routes.isRangeLost(id);
-    return isLost ? errorOfLostRange(pending, id) : errorOfDeadline(pending, isConnected);
+  private sweep(nowMs: number): void {
+    const { bus, backlog } = this.parts;
+    const isConnected = bus.isConnected('client');
+    const expire = (pending: PendingOperation): void =>
+      this.fail(pending, this.strategyOf(pending).deadlineError(pending, isConnected));
+    backlog.measure(nowMs);
+    this.live.forEach((pending) => {
+      if (nowMs >= pending.deadlineMs && !this.outlastsDeadline(pending, nowMs)) {
+        expire(pending);
+        return;
+      }
+      if (pending.backlog !== undefined) this.restartTimeout(pending, pending.backlog.position, nowMs);
+      if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
+      this.strategyOf(pending).onSweep(pending, nowMs);
+    });
+    if (isConnected && backlog.hasLeft()) this.probeSilentNodes(nowMs);
+    for (const pending of this.waiting.takeExpired(nowMs)) expire(pending);
+    this.admitWaiting();
   }
 
-  private sweep(nowMs: number): void {
-    const isConnected = this.parts.bus.isConnected('client');
-    this.queue.live.forEach((pending) => {
-      if (nowMs >= pending.deadlineMs) this.fail(pending, this.deadlineError(pending, isConnected));
-      else if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
-    });
-    if (isConnected) this.probeSilentNodes(nowMs);
-    for (const pending of this.waiting.takeExpired(nowMs)) this.fail(pending, this.deadlineError(pending, isConnected));
-    this.admitWaiting();
+  /** The size of responses is not known in advance, so a bulk read may request more than the link carries in time. */
+  private outlastsDeadline({ sink, state, isWrite, dueMs, timeoutMs }: PendingOperation, nowMs: number): boolean {
+    const isBulkRead = sink.isBulk === true && !isWrite && state === OperationState.Sent;
+    return isBulkRead && this.parts.backlog.isBehindData(dueMs, nowMs, timeoutMs);
+  }
+
+  /** The timeout of an attempt starts when it has left the uplink. */
+  private restartTimeout(pending: PendingOperation, position: number, nowMs: number): void {
+    if (pending.state !== OperationState.Sent || this.parts.backlog.hasLeft(position)) pending.backlog = undefined;
+    else {
+      pending.sentMs = nowMs;
+      pending.dueMs = Math.max(pending.dueMs, nowMs + attemptTimeout.delayMs(pending.silences));
+    }
   }
 
   /** Probes the nodes that have outstanding attempts and have been silent. */
@@ -402,37 +370,30 @@ export class OperationPipeline {
 
   private onSilence(pending: PendingOperation, nowMs: number): void {
     const link = pending.link as NodeLink;
+    if (!this.parts.backlog.isDrained(pending.dueMs)) return;
     if (!pending.isRepeatable) {
       pending.dueMs = Number.POSITIVE_INFINITY;
       if (link.lastHeardMs < pending.sentMs) link.silentUntilMs = nowMs + silentMs;
       return;
     }
     const ageMs = nowMs - pending.sentMs;
-    // A leaderless operation does not wait for a slow node, because another node can serve it.
-    const answerMs = pending.isMerging ? 0 : link.answerMs;
-    const timeoutMs = attemptTimeoutAt(pending.silences, answerMs, pending.timeoutMs);
+    const strategy = this.strategyOf(pending);
+    const timeoutMs = strategy.attemptTimeoutMs(pending);
     // A slow node may have frozen after its last response. It would otherwise get three of its long timeouts.
     const hasFrozen = timeoutMs > attemptTimeout.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
     const wasHeard = link.lastHeardMs >= pending.sentMs && !hasFrozen;
     // A node that answers other requests is busy rather than down, so it gets twice the time.
     if (ageMs < (wasHeard ? 2 : 1) * timeoutMs) return;
-    const { routes, onMapDoubted } = this.parts;
-    if (!wasHeard) {
-      // A leaderless operation may be waiting for other replicas, so its silence does not invalidate the cached leader.
-      if (pending.isMerging) link.silentUntilMs = nowMs + silentMs;
-      else routes.onSilent(routes.routeAt(pending.ringPosition), link);
-      onMapDoubted();
-    }
+    strategy.onAttemptTimeout(pending, !wasHeard, nowMs);
+    if (!wasHeard) this.parts.onMapDoubted();
     this.attempts.lose(pending);
-    // The timeout grows to suit a slow leader. A leaderless operation tries several nodes before its timeout grows.
-    if (!pending.isMerging || pending.attempts % nodesPerBackoffStep === 0) pending.silences++;
     pending.refusal = 'none';
     this.sendSoon(pending);
   }
 
   /** Retries after a reconnect, because responses may have been lost with the old connection. */
   onConnected(): void {
-    for (const pending of this.queue.live.all) {
+    for (const pending of this.live.all) {
       if (pending.state === OperationState.Sent && pending.isRepeatable) this.attempts.lose(pending);
       if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
     }
@@ -444,44 +405,50 @@ export class OperationPipeline {
    * happened.
    */
   onNewHistory(): void {
-    this.stranded = new WeakSet(this.queue.live.all);
+    this.stranded = new WeakSet(this.live.all);
     this.sequences.noteNewArcs();
     for (const pending of this.waiting.takeAll()) this.fail(pending, errorOfLostHistory('no'));
-    for (const pending of this.queue.live.all) if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
+    for (const pending of this.live.all) if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
+  }
+
+  private succeed(pending: PendingOperation, result: OperationResult): void {
+    this.settle(pending, 'no');
+    pending.sink.succeed(pending, result);
   }
 
   private fail(pending: PendingOperation, error: RingraftError): void {
-    const { sink } = pending;
-    this.settle(pending);
-    sink.fail(pending, error);
+    if (pending.state === OperationState.Settled) return;
+    this.settle(pending, error.happened);
+    pending.sink.fail(pending, error);
   }
 
-  private settle(pending: PendingOperation): void {
+  /** `lateEffect` says whether the operation may still take effect. */
+  private settle(pending: PendingOperation, lateEffect: Happened): void {
     const { operation } = pending;
-    const isLive = this.queue.live.has(pending);
+    const isLive = this.live.has(pending);
     if (isLive) this.attempts.abandon(pending);
     pending.state = OperationState.Settled;
+    if (pending.chain !== undefined) this.resume(pending.chain.onSettled(pending, lateEffect === 'unknown'));
     if (!isLive) return;
     if (operation.sequence > 0 && pending.takesSequence) this.sequences.settle(pending.shard, operation.sequence);
-    this.queue.live.remove(pending);
+    this.live.remove(pending);
   }
 
   /** Fails everything with CLOSED; nothing may be submitted afterwards. */
   close(): void {
-    this.queue.isClosed = true;
+    this.live.close();
     this.pacing.stop();
     const closedError = (pending: PendingOperation): RingraftError =>
       new RingraftError('CLOSED', 'the client was closed', { happened: happenedSoFar(pending) });
-    this.queue.live.forEach((pending) => {
+    this.live.forEach((pending) => {
       this.fail(pending, closedError(pending));
     });
     for (const pending of this.waiting.takeAll()) this.fail(pending, closedError(pending));
   }
 }
 
-/**
- * Whether a refusal carries the empty result of a leaderless read that reached no replica. The caller gets that result
- * if there is no other node to try.
- */
-const isNothing = ({ isMerging, isWrite }: PendingOperation, { merged }: OperationResult): boolean =>
-  isMerging && !isWrite && merged.length > 0;
+/** The operation waits for its chain. */
+function hold(pending: PendingOperation): void {
+  pending.state = OperationState.BackingOff;
+  pending.dueMs = Number.POSITIVE_INFINITY;
+}

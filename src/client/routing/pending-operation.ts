@@ -5,6 +5,7 @@
 import type { RingraftError, ShardId } from '../../base/index.js';
 import {
   isEditRepeatable,
+  isLoggedRead,
   isReadKind,
   type Operation,
   OperationKind,
@@ -20,7 +21,7 @@ export const OperationState = {
   Outgoing: 1,
   /** An attempt is outstanding; `dueMs` is when it counts as lost. */
   Sent: 2,
-  /** The last attempt was refused or lost; the operation is resent at `dueMs`. */
+  /** The last attempt was refused or lost; the operation is resent at `dueMs`, or when its chain permits. */
   BackingOff: 3,
   Settled: 4,
 } as const;
@@ -30,8 +31,24 @@ export type OperationState = (typeof OperationState)[keyof typeof OperationState
 export type OutcomeSink = {
   /** @internal The scope for further steps of the operation's call. */
   readonly scope?: CallScope | undefined;
+  /** @internal Whether the operation is part of a multi-key call. */
+  readonly isBulk?: boolean;
+  /** @internal Called, possibly many times, once later calls should no longer wait for a leaderless operation. */
+  onDelay?(): void;
   succeed(operation: PendingOperation, result: OperationResult): void;
   fail(operation: PendingOperation, error: RingraftError): void;
+};
+
+/** @internal What the pipeline needs of an `OperationChain`. */
+export type Chain = {
+  readonly isLinked: boolean;
+  readonly head: PendingOperation | undefined;
+  /** Whether the head must wait for a fence, after which `resume` is called. */
+  awaitsFence(head: PendingOperation, resume: (head: PendingOperation) => void): boolean;
+  /** The operations to send directly behind the head. */
+  takeFollowers(head: PendingOperation, maySend: (follower: PendingOperation) => boolean): PendingOperation[];
+  /** Returns the new head, if the head has changed. */
+  onSettled(pending: PendingOperation, isAbandoned: boolean): PendingOperation | undefined;
 };
 
 /** An attempt that was neither answered nor refused while a later one was made. */
@@ -41,8 +58,6 @@ export type LostAttempt = { readonly requestId: number; readonly link: NodeLink;
 export type Refusal = 'none' | 'noLeader' | 'unreachable' | 'busy' | 'noQuorum' | 'wrongShard';
 
 const noShard = 0 as ShardId;
-
-export const isWriteKind = (kind: OperationKind): boolean => !isReadKind(kind);
 
 export class PendingOperation {
   state: OperationState = OperationState.Waiting;
@@ -68,6 +83,10 @@ export class PendingOperation {
   refusal: Refusal = 'none';
   /** The message of the last refusal. */
   refusalMessage = '';
+  /** @internal */
+  chain: Chain | undefined = undefined;
+  /** @internal Set while the current attempt waits in the uplink. */
+  backlog: { readonly position: number } | undefined = undefined;
 
   constructor(
     readonly operation: Operation,
@@ -79,13 +98,15 @@ export class PendingOperation {
     readonly isMerging: boolean,
   ) {}
 
+  /** Whether it changes data. */
   get isWrite(): boolean {
-    return isWriteKind(this.operation.kind);
+    const { kind } = this.operation;
+    return !isReadKind(kind) && !isLoggedRead(kind) && kind !== OperationKind.FenceKey;
   }
 
-  /** Whether this is a write that shards deduplicate. */
+  /** Whether shards deduplicate it. A fence is idempotent, and must not wait for a sequence. */
   get isRemembered(): boolean {
-    return !this.isMerging && this.isWrite && !this.endsTransaction;
+    return !this.isMerging && (this.isWrite || isLoggedRead(this.operation.kind)) && !this.endsTransaction;
   }
 
   /** The Finish and Forget steps of a transaction, which return nothing and are idempotent. */

@@ -21,10 +21,12 @@ import {
   type ResultBatch,
 } from '../../protocol/wire/index.js';
 import type { Listed } from '../core/index.js';
-import { NumberedTable, RequestQueue, sweepIntervalMs } from '../core/index.js';
+import { NumberedTable, sweepIntervalMs } from '../core/index.js';
 import { BatchRouter } from './batch-router.js';
 import { inBatches } from './batch-sender.js';
 import { type CallScope, cancelledError } from './call-scope.js';
+import type { LinkBacklog } from './link-backlog.js';
+import { LiveRequests } from './live-requests.js';
 import { NodeLatency } from './node-latency.js';
 import type { NodeLink } from './node-link.js';
 import { errorOfLostHistory } from './operation-errors.js';
@@ -61,6 +63,7 @@ export type ReplicaReadsParts = {
   /** The channel to the node in this process, if there is one. */
   readonly door: LocalChannel | undefined;
   readonly seen: SeenIndexes;
+  readonly backlog: LinkBacklog;
   /** The reply subject for a token. */
   readonly replySubject: (token: string) => string;
   /** Called when the map seems out of date. Must be cheap. */
@@ -102,10 +105,10 @@ type Live = Listed & {
 };
 
 /** One request to one replica for a read. */
-type ReadAttempt = { readonly live: Live; readonly link: NodeLink; sentMs: number };
+type ReadAttempt = { readonly live: Live; readonly link: NodeLink; readonly operation: Operation; sentMs: number };
 
 export class ReplicaReads {
-  private readonly queue: RequestQueue<Live>;
+  private readonly live: LiveRequests<Live>;
   /**
    * Requests by request id. Only those of live reads are kept, because a request retains its read and its responses.
    */
@@ -118,7 +121,7 @@ export class ReplicaReads {
   private turns = 0;
 
   constructor(private readonly parts: ReplicaReadsParts) {
-    this.queue = new RequestQueue(parts.clock, (nowMs) => this.sweep(nowMs));
+    this.live = new LiveRequests(parts.clock, (nowMs) => this.sweep(nowMs));
     this.post = new BatchRouter(parts, (_, batch) => this.onResults(batch));
     const load = () => ({ toSend: this.toSend.length, inFlight: this.asked.size });
     this.pacing = new SendPacing(parts.clock, load, () => this.flush());
@@ -129,7 +132,7 @@ export class ReplicaReads {
    * BAD_REQUEST or another final error from a node.
    */
   read(read: ReplicaRead): Promise<OperationResult> {
-    if (this.queue.isClosed) return Promise.reject(new RingraftError('CLOSED', 'the client is closed'));
+    if (this.live.isClosed) return Promise.reject(new RingraftError('CLOSED', 'the client is closed'));
     return new Promise((resolve, reject) => {
       read.scope.check();
       const deadlineMs = this.parts.clock.nowMs() + read.timeoutMs;
@@ -148,12 +151,12 @@ export class ReplicaReads {
         damaged: nobody,
         slot: -1,
       };
-      this.queue.live.add(live);
+      this.live.add(live);
       read.scope.add(() => {
-        if (this.queue.live.has(live)) this.fail(live, cancelledError('no'));
+        if (this.live.has(live)) this.fail(live, cancelledError('no'));
       });
       this.begin(live);
-      this.queue.scheduleSweep();
+      this.live.scheduleSweep();
     });
   }
 
@@ -236,12 +239,11 @@ export class ReplicaReads {
 
   private ask(live: Live, link: NodeLink): void {
     live.round.set(link, null);
-    const question: ReadAttempt = { live, link, sentMs: 0 };
-    const requestId = this.asked.add(question);
-    live.asked.push(requestId);
+    const operation = { ...live.read.operation, atLeastIndex: this.parts.seen.at(this.route(live).id) };
+    const question: ReadAttempt = { live, link, operation, sentMs: 0 };
+    operation.requestId = this.asked.add(question);
+    live.asked.push(operation.requestId);
     if (live.asked.length > maxQuestions) this.asked.delete(live.asked.shift() as number);
-    const atLeastIndex = this.parts.seen.at(this.route(live).id);
-    this.enqueue(link, { ...live.read.operation, requestId, atLeastIndex });
     this.toSend.push(question);
     this.pacing.request();
   }
@@ -254,9 +256,10 @@ export class ReplicaReads {
 
   private flush(): void {
     const { outgoing, toSend } = this;
+    for (const { live, link, operation } of toSend) if (this.live.has(live)) this.enqueue(link, operation);
     this.outgoing = new Map();
     this.toSend = [];
-    if (this.queue.isClosed) return;
+    if (this.live.isClosed) return;
     const nowMs = this.parts.clock.nowMs();
     for (const question of toSend) question.sentMs = nowMs;
     for (const [link, operations] of outgoing) {
@@ -276,7 +279,7 @@ export class ReplicaReads {
   }
 
   onMessage(token: string, message: BusMessage): void {
-    if (this.queue.isClosed) return;
+    if (this.live.isClosed) return;
     if (message.noResponders) {
       this.onNobody(token);
       return;
@@ -291,7 +294,7 @@ export class ReplicaReads {
   }
 
   private onResults({ results, mapEpoch }: ResultBatch): void {
-    if (this.queue.isClosed) return;
+    if (this.live.isClosed) return;
     if (mapEpoch < this.parts.routes.map.epoch) this.parts.onMapOutdated();
     for (const result of results) this.onResult(result);
   }
@@ -303,7 +306,7 @@ export class ReplicaReads {
     const nowMs = this.parts.clock.nowMs();
     this.parts.routes.onUnreachable(link, nowMs + responseTimeoutMs);
     this.parts.onMapDoubted();
-    this.queue.live.forEach((live) => {
+    this.live.forEach((live) => {
       if (live.round.get(link) !== null) return;
       live.round.delete(link);
       if (live.read.operation.level === ConsistencyLevel.Quorum) this.weigh(live);
@@ -363,7 +366,7 @@ export class ReplicaReads {
     // A request to another replica is still outstanding and may succeed.
     if (live.round.size > 0) return;
     live.dueMs = this.parts.clock.nowMs() + (this.hasTriedAll(live) ? retryMs : 0);
-    this.queue.scheduleSweep(0);
+    this.live.scheduleSweep(0);
   }
 
   /** Evaluates the responses of a quorum read, and settles it or schedules another round. */
@@ -403,13 +406,20 @@ export class ReplicaReads {
 
   private sweep(nowMs: number): void {
     let isSecondDue = false;
-    this.queue.live.forEach((live) => {
+    this.live.forEach((live) => {
       if (nowMs >= live.deadlineMs) this.expire(live);
-      else if (nowMs >= live.dueMs) this.begin(live);
+      else if (nowMs >= live.dueMs) this.onDue(live);
       else if (nowMs >= live.secondDueMs) this.askSecond(live, nowMs);
       else if (nowMs + sweepIntervalMs > live.secondDueMs) isSecondDue = true;
     });
-    if (isSecondDue) this.queue.scheduleSweep(secondSweepMs);
+    if (isSecondDue) this.live.scheduleSweep(secondSweepMs);
+  }
+
+  /** A response that may be queued on a slow link is not requested again. */
+  private onDue(live: Live): void {
+    const responses = [...live.round.values()];
+    const isSilent = responses.includes(null) && responses.filter(Boolean).length < this.wanted(live);
+    if (!isSilent || this.parts.backlog.isDrained(live.dueMs)) this.begin(live);
   }
 
   /**
@@ -460,22 +470,22 @@ export class ReplicaReads {
 
   /** Forgets the read, so that late responses are ignored. */
   private end(live: Live): void {
-    this.queue.live.remove(live);
+    this.live.remove(live);
     for (const requestId of live.asked) this.asked.delete(requestId);
   }
 
   onNewHistory(): void {
     this.outgoing = new Map();
     this.toSend = [];
-    this.queue.live.forEach((live) => {
+    this.live.forEach((live) => {
       this.fail(live, errorOfLostHistory('no'));
     });
   }
 
   close(): void {
-    this.queue.isClosed = true;
+    this.live.close();
     this.pacing.stop();
-    this.queue.live.forEach((live) => {
+    this.live.forEach((live) => {
       this.fail(live, new RingraftError('CLOSED', 'the client was closed'));
     });
   }

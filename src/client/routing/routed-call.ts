@@ -1,4 +1,4 @@
-/** The routing layer's state of one single-key call. It is on the hot path, and the only object that a call needs for it. */
+/** The routing layer's state of one single-key call. It is on the hot path, so its fields are mutable. */
 import type { Happened, RingraftError } from '../../base/index.js';
 import type { MapBucket, OperationResult } from '../../protocol/wire/index.js';
 import type { Cancellable, KeyCall } from '../core/index.js';
@@ -14,19 +14,30 @@ export class RoutedCall implements OutcomeSink, Cancellable {
   /** The bucket that had the call's bucket name when its operation was built. */
   bucket: MapBucket | undefined = undefined;
   pending: PendingOperation | undefined = undefined;
+  /** Whether a fence must be set before the call is sent. */
+  needsFence: boolean;
   private steps: CallScope | undefined = undefined;
 
   constructor(
-    protected readonly router: CallRouter,
+    private readonly router: CallRouter,
     readonly call: KeyCall,
   ) {
     call.attempt = this;
+    this.needsFence = call.needsFence && call.isWrite;
   }
 
   /** Created on first use, because most calls are a single operation. */
   get scope(): CallScope {
     this.steps ??= new CallScope();
     return this.steps;
+  }
+
+  get isBulk(): boolean {
+    return this.call.bulk !== undefined;
+  }
+
+  onDelay(): void {
+    this.call.release();
   }
 
   succeed(_pending: PendingOperation, result: OperationResult): void {

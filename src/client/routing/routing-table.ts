@@ -69,8 +69,12 @@ export class RoutingTable {
   onOlderMap: () => void = () => {};
   /** Whether some nodes are much further away than others. */
   hasRegions = false;
-  /** Called when a newer map begins or ends a split, with each new shard and the shard that held its keys before. */
-  onNewArcs: (halves: readonly (readonly [half: ShardId, whole: ShardId])[]) => void = () => {};
+  /**
+   * Called when a newer map begins or ends a split, with each new shard and the shard that held its keys before.
+   * `changed` has the shards between whose sessions keys have moved, or are about to.
+   */
+  onNewArcs: (halves: readonly (readonly [half: ShardId, whole: ShardId])[], changed?: ReadonlySet<ShardId>) => void =
+    () => {};
 
   constructor(
     answer: ClusterMapAnswer,
@@ -171,7 +175,10 @@ export class RoutingTable {
     const haveSessionsMoved = before.some(({ sessionShard }, at) => sessionShard !== this.routes[at]?.sessionShard);
     if (haveSessionsMoved || (before.length > 0 && !haveSameArcs(before, this.routes))) {
       const halves = this.routes.filter(({ id }) => !known.has(id));
-      this.onNewArcs(halves.map((half) => [half.id, (wholeOf(half) as ShardRoute).id]));
+      this.onNewArcs(
+        halves.map((half) => [half.id, (wholeOf(half) as ShardRoute).id]),
+        changedSessions(before, this.routes),
+      );
     }
     const live = map.buckets.filter(({ isRemoved }) => !isRemoved);
     this.buckets = new Map(live.map((bucket) => [bucket.name, bucket]));
@@ -310,6 +317,13 @@ export class RoutingTable {
 
 function checkShards({ shards, cluster }: ClusterMap): void {
   if (shards.length === 0) throw new RingraftError('BAD_REQUEST', `the map of ${cluster} has no shards`);
+}
+
+function changedSessions(before: readonly ShardRoute[], after: readonly ShardRoute[]): ReadonlySet<ShardId> {
+  const nameOf = ({ sessionShard, arcStart, arcEnd }: ShardRoute): string => `${sessionShard} ${arcStart} ${arcEnd}`;
+  const [earlier, later] = [new Set(before.map(nameOf)), new Set(after.map(nameOf))];
+  const changed = [...before, ...after].filter((route) => earlier.has(nameOf(route)) !== later.has(nameOf(route)));
+  return new Set(changed.flatMap(({ id, sessionShard }) => [id, sessionShard]));
 }
 
 const haveSameArcs = (some: readonly ShardRoute[], others: readonly ShardRoute[]): boolean =>

@@ -10,7 +10,7 @@
  * 3. A shard's window, from its lowest unsettled sequence on, has at most `maxSpan` sequences. A node keeps at least
  *    that many responses per session, so it never forgets one that a retry may need.
  * 4. A split may move a write to another shard than the one it was numbered for, and the new shard inherits the
- *    sessions of its parent. So `ackedBelow` of all shards waits for the writes that were unsettled at the split.
+ *    sessions of its parent. So `ackedBelow` of the shards involved waits for their writes that were unsettled then.
  */
 import { assert, type ShardId, withItem } from '../../base/index.js';
 
@@ -61,10 +61,11 @@ class ShardWindow {
 export class SequenceWindow {
   private next = 1;
   private readonly shards = new Map<ShardId, ShardWindow>();
-  /** The unsettled sequences of all shards from before `newFrom`, when the shards had other ring ranges. */
+  /** The unsettled sequences of `oldShards` from the time when they had other ring ranges. */
   private old = new ShardWindow();
-  private newFrom = 1;
-  /** An upper bound of the number of responses that a node keeps in one session for sequences below `newFrom`. */
+  /** Undefined means all shards. */
+  private oldShards: ReadonlySet<ShardId> | undefined;
+  /** An upper bound of the number of responses that a node keeps in one session for the sequences of that time. */
   private oldSpan = 0;
 
   /** The sequence that the next write gets. */
@@ -73,7 +74,7 @@ export class SequenceWindow {
   }
 
   hasCapacity(shard: ShardId): boolean {
-    const oldSpan = this.old.span > 0 ? this.oldSpan : 0;
+    const oldSpan = this.waitsForOld(shard) ? this.oldSpan : 0;
     return (this.shards.get(shard)?.span ?? 0) + oldSpan < maxSpan;
   }
 
@@ -90,26 +91,32 @@ export class SequenceWindow {
 
   /** Records that the write was answered or permanently abandoned. */
   settle(shard: ShardId, sequence: number): void {
-    const window = sequence < this.newFrom ? this.old : this.shards.get(shard);
-    assert(window !== undefined, 'a sequence belongs to a shard');
-    window.settle(sequence);
+    const window = this.shards.get(shard);
+    if (window !== undefined && sequence >= (window.lowest ?? this.next)) window.settle(sequence);
+    else this.old.settle(sequence);
   }
 
   /** The shard's lowest unsettled sequence, or the next one when all are settled. */
   ackedBelow(shard: ShardId): number {
-    return this.old.lowest ?? this.shards.get(shard)?.lowest ?? this.next;
+    return (this.waitsForOld(shard) ? this.old : this.shards.get(shard))?.lowest ?? this.next;
   }
 
-  /** Must be called when the ring ranges of the shards have changed. */
-  noteNewArcs(): void {
+  private waitsForOld(shard: ShardId): boolean {
+    return this.old.span > 0 && (this.oldShards?.has(shard) ?? true);
+  }
+
+  /** Must be called when the ring ranges of these shards, by default all, have changed. */
+  noteNewArcs(changed?: ReadonlySet<ShardId>): void {
     const { old, oldSpan } = this;
-    const windows = [...this.shards.values()];
+    const shards = [...(changed ?? this.shards.keys())];
+    const windows = shards.flatMap((shard) => this.shards.get(shard) ?? []);
+    const earlier = old.span > 0 ? this.oldShards : [];
+    this.oldShards = changed && earlier && new Set([...earlier, ...changed]);
     const span = windows.reduce((most, window) => Math.max(most, window.span), 0);
     this.oldSpan = span + (old.span > 0 ? oldSpan : 0);
     this.old = new ShardWindow();
     const unsettled = [old, ...windows].flatMap((window) => window.unsettled);
     for (const sequence of unsettled.sort((one, other) => one - other)) this.old.take(sequence);
-    this.newFrom = this.next;
-    this.shards.clear();
+    for (const shard of shards) this.shards.delete(shard);
   }
 }

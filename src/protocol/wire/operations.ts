@@ -268,7 +268,15 @@ export type OperationResult = {
   shownIndex: number;
   /** From a leaderless bucket, encoded `MergeFacts`. Otherwise empty. */
   merged: Buffer;
+  /** A `RefusalReason`. Absent or 0: none is given. */
+  reason?: number;
 };
+
+/**
+ * Why a node responds with BUSY for longer than a client should retry. `LeaseHeld`: a lease of the bucket that this one
+ * replaced has not ended. `LocksHeld`: a forced recovery has suspended locks.
+ */
+export const RefusalReason = { LeaseHeld: 1, LocksHeld: 2 } as const;
 
 export type ResultBatch = {
   results: OperationResult[];

@@ -30,7 +30,7 @@ export type CallOwner = {
 };
 
 /** The calls of one `getMany`, `putMany`, `deleteMany` or `batch`. */
-export type BulkGroup = object;
+export type BulkGroup = { submittedMs?: number | undefined };
 
 export abstract class Call {
   state: CallState = CallState.Queued;

@@ -27,6 +27,8 @@ import { StaleReads } from './stale-reads.js';
 
 export type SchedulerDeps = AdmissionDeps & {
   readonly random: Random;
+  /** Random if absent. */
+  readonly writer?: number;
   readonly isConnected: () => boolean;
   /** Must not throw, and must settle each call by its deadline. */
   readonly dispatch: (turn: Turn) => void;
@@ -55,7 +57,7 @@ export class CallScheduler implements CallOwner {
 
   constructor(private readonly deps: SchedulerDeps) {
     const { random } = deps;
-    this.writer = 2 ** 32 * randomBetween(random, 1, 2 ** 16 - 1) + random.nextU32();
+    this.writer = deps.writer ?? 2 ** 32 * randomBetween(random, 1, 2 ** 16 - 1) + random.nextU32();
     this.keys = new KeyQueues(this.writer % 2 ** 30, (turn, isAwaited) => this.onTurn(turn, isAwaited));
     this.admission = new Admission(deps, () => this.run());
   }
@@ -82,6 +84,7 @@ export class CallScheduler implements CallOwner {
     call.sequence = ++this.sequence;
     const nowMs = this.deps.clock.nowMs();
     if (call.bulk === undefined) call.deadlineMs = nowMs + call.timeoutMs;
+    else call.bulk.submittedMs ??= nowMs;
     if (signal !== undefined) this.signals.add(signal, call);
     this.submitted = this.isBusy ? undefined : call;
     this.keys.add(call);

@@ -21,7 +21,6 @@ import {
   encodeLeaseFacts,
   type LeasePosition,
   type ListedLeases,
-  locksHeldWords,
   type Operation,
   OperationKind,
   OrderRefusal,
@@ -37,7 +36,7 @@ import { keptVersions } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Answers } from '../operations/answers.js';
 import { isSingleUse, lineOf } from '../operations/lock-keys.js';
-import { elsewhereResult, errorResult, okResult, orderRefusalResult } from '../operations/results.js';
+import { elsewhereResult, errorResult, locksHeldResult, okResult, orderRefusalResult } from '../operations/results.js';
 import { leasePage } from './lease-list.js';
 import { migrationOf } from './lease-migration.js';
 import { LedLeases } from './led-leases.js';
@@ -235,7 +234,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     } else if (areLocksHeld(maps.current, clock.wallMs()) && lineOf(key) !== undefined) {
       // No lock is granted for a while after a forced recovery. A client that was already waiting renews its lease
       // before it takes the lock, so refusing the renewal stops it.
-      answers.answer(pending, errorResult(requestId, 'BUSY', locksHeldWords));
+      answers.answer(pending, locksHeldResult(requestId));
     } else if (led.isEnding(lease)) {
       answers.answer(pending, errorResult(requestId, 'BUSY', 'the lease is about to end'));
     } else {

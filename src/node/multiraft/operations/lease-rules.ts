@@ -9,9 +9,12 @@ import {
   type MapBucket,
   type Operation,
   OperationKind,
+  type OperationResult,
+  RefusalReason,
 } from '../../../protocol/wire/index.js';
 import type { Lease, StateMachine } from '../../../storage/state-machine/index.js';
 import { lineOf } from './lock-keys.js';
+import { errorResult } from './results.js';
 
 export class LeaseRules {
   constructor(private readonly store: Pick<StateMachine, 'leasesOf' | 'droppedBuckets'>) {}
@@ -32,21 +35,22 @@ export class LeaseRules {
   }
 
   /**
-   * Returns why the put must wait, or undefined. A client may believe that it holds a lock in the bucket that this one
+   * Returns the refusal of a put that must wait. A client may believe that it holds a lock in the bucket that this one
    * replaced, until its lease there ends. The shard knows all such leases only once it has dropped that bucket.
    */
-  whyWaits(shardId: ShardId, operation: Operation, { name, replaces }: MapBucket): string | undefined {
-    const { key, lease, condition } = operation;
+  whyWaits(shardId: ShardId, operation: Operation, { name, replaces }: MapBucket): OperationResult | undefined {
+    const { requestId, key, lease, condition } = operation;
     if (lease === undefined || replaces === undefined) return undefined;
     const line = decodeLease(lease).name.equals(key) ? lineOf(key) : undefined;
     if (line === undefined && condition !== ConditionKind.Absent) return undefined;
     const isInTheWay = (orphan: Lease): boolean => line === undefined || lineOf(orphan.name) === line;
     for (const id of replaces) {
       if (!this.store.droppedBuckets(shardId).has(id))
-        return `nothing was written: bucket ${name} was replaced a moment ago`;
+        return errorResult(requestId, 'BUSY', `nothing was written: bucket ${name} was replaced a moment ago`);
       for (const orphan of this.store.leasesOf(shardId).orphansBeside(id, key)) {
-        if (isInTheWay(orphan))
-          return `${heldLeaseWords} ${userKeyOf(orphan.name)} was held, which has to end or be revoked first`;
+        if (!isInTheWay(orphan)) continue;
+        const message = `${heldLeaseWords} ${userKeyOf(orphan.name)} was held, which has to end or be revoked first`;
+        return { ...errorResult(requestId, 'BUSY', message), reason: RefusalReason.LeaseHeld };
       }
     }
     return undefined;

@@ -6,11 +6,13 @@ import {
   ConsistencyLevel,
   codeNumber,
   codeOf,
+  locksHeldWords,
   maxReturnedValueBytes,
   missingVersionMessage,
   type Operation,
   OperationKind,
   type OperationResult,
+  RefusalReason,
   refusalWords,
 } from '../../../protocol/wire/index.js';
 import type { ReadKey, ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
@@ -110,6 +112,11 @@ export const errorResult = (
  */
 export const busyResult = (requestId: number, maybeHappened = false): OperationResult =>
   errorResult(requestId, 'BUSY', 'too much waits to be sent from this node', { maybeHappened });
+
+export const locksHeldResult = (requestId: number): OperationResult => ({
+  ...errorResult(requestId, 'BUSY', locksHeldWords),
+  reason: RefusalReason.LocksHeld,
+});
 
 export const replacedResult = (requestId: number): OperationResult =>
   errorResult(requestId, 'BUSY', 'the replica was replaced or found damaged while it was read');

@@ -19,7 +19,6 @@ import {
   countOfPage,
   decodeCommandBatch,
   isLoggedRead,
-  locksHeldWords,
   type MapBucket,
   type OperationBatch,
   OperationKind,
@@ -50,7 +49,14 @@ import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
 import { bucketLimitWords, isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
 import { isPageKind, misfitOfPage } from './page-checks.js';
 import { type CpuState, ProposalPacing } from './proposal-pacing.js';
-import { errorResult, messageOfOutcome, okResult, orderRefusalResult, reusedIdWords } from './results.js';
+import {
+  errorResult,
+  locksHeldResult,
+  messageOfOutcome,
+  okResult,
+  orderRefusalResult,
+  reusedIdWords,
+} from './results.js';
 import { givesTime } from './validator.js';
 import { appendLimitOf, appendRemedyOf, type ValueLimitParts } from './value-limit.js';
 import { WriteRefusals } from './write-refusals.js';
@@ -126,7 +132,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     const why = bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket);
     const isHeld = this.leaseRules.isHeldBack(operation, this.parts.maps.current, wallMs);
     if (why !== undefined || isHeld) {
-      this.refusals.add(group, pending, errorResult(operation.requestId, 'BUSY', why ?? locksHeldWords));
+      this.refusals.add(group, pending, why ?? locksHeldResult(operation.requestId));
       return;
     }
     this.gather(group, pending, batch, bucket, wallMs);

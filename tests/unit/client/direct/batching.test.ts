@@ -28,7 +28,7 @@ test('operations of one turn to three leaders are three messages', async (t) => 
 });
 
 test('a batch has at most 1024 operations', async (t) => {
-  const { clock, cluster, client } = await startFixture({ nodes: 1 });
+  const { clock, cluster, client } = await startFixture({ nodes: 1, isOfNode: true });
   const keys = Array.from({ length: 2500 }, (_, at) => `k${at}`);
   const results = await clock.until(client.getMany('default', keys));
   t.true(results.every((settled) => settled.ok && settled.result === undefined));

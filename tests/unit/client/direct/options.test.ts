@@ -5,7 +5,7 @@
 import { createServer } from 'node:net';
 import test, { type ExecutionContext } from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
-import { type BatchOperation, type RingraftClient } from '../../../../src/client/core/index.js';
+import type { BatchOperation, RingraftClient } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { connectNats } from '../../../../src/protocol/transport/index.js';
 import { wrongNatsOption } from '../../../../src/protocol/transport/nats-options.js';
@@ -63,7 +63,7 @@ test('a TTL without a unit is refused, and the error names the unit', (t) => {
     [{ ttlMs: '1h' }, 'ttlMs is a number of milliseconds, not the text "1h"'],
     [
       { expires: 5 },
-      'unknown option expires; known here: ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl',
+      'unknown option expires; known here: ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl, field, strict, context, writeQuorum',
     ],
   ]);
 });

@@ -380,7 +380,7 @@ test('requests whose responses were lost with a connection are resent on reconne
 test('operations that wait for the window also time out', async (t) => {
   const { clock, cluster, client } = await oneShard({ maxInFlight: 2, timeoutMs: 500 });
   cluster.script = () => 'lost';
-  const puts = Array.from({ length: 6 }, (_, at) => client.put('default', `k${at}`, 'v'));
+  const puts = Array.from({ length: 20 }, (_, at) => client.put('default', `k${at}`, 'v'));
   const errors = await Promise.all(puts.map((put) => rejection(clock, put)));
   t.true(errors.every((error) => isRingraftError(error, 'TIMEOUT')));
   const unsent = errors.filter((error) => (error as RingraftError).happened === 'no');

@@ -1,0 +1,205 @@
+/**
+ * Goal: the direct client's calls on one key take effect in order, whatever happens to their messages.
+ * Method: a simulated cluster, and a client whose messages the test counts, holds back or leaves unanswered.
+ */
+import test from '#ava';
+import type { RingraftError } from '../../src/base/index.js';
+import { abortSignal, type ReadOptions, type WriteOptions } from '../../src/client/core/index.js';
+import { connectClient } from '../../src/client/direct/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import { decodeOperationBatch, nodeSubject, type Operation } from '../../src/protocol/wire/index.js';
+import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
+
+const small = { shards: 1, seeds: [1] };
+const bucket = 'orders';
+
+type Fate = 'delivered' | 'held' | 'unanswered';
+
+async function begin(s: ClusterScenario, settings = {}) {
+  await s.begin();
+  await s.ask({ op: 'createBucket', name: bucket, ...settings });
+  await s.run(100);
+  const { life } = s.client;
+  const bus = s.cluster.network.connect('c2', life);
+  const publish = bus.publish.bind(bus);
+  const held: (() => void)[] = [];
+  const link = { messages: 0, fate: (_operations: Operation[]): Fate => 'delivered' };
+  const nowhere = bus.newInbox();
+  bus.publish = (lane, subject, payload, options) => {
+    const isBatch = s.map.nodes.some(({ id }) => subject === nodeSubject('sim', id));
+    const operations = isBatch ? decodeOperationBatch(payload).operations : [];
+    if (operations.length > 0) link.messages++;
+    const fate = operations.length > 0 ? link.fate(operations) : 'delivered';
+    if (fate === 'held') held.push(() => publish(lane, subject, payload, options));
+    else publish(lane, subject, payload, fate === 'unanswered' ? { replyTo: nowhere } : options);
+  };
+  const client = await s.wait(
+    connectClient(bus, { cluster: 'sim', clock: life.clock, random: s.world.fork(), timeoutMs: 20_000 }),
+  );
+  const outcome = (call: Promise<unknown>) =>
+    call.then(
+      () => 'ok',
+      ({ code, happened }: RingraftError) => `${code} ${happened}`,
+    );
+  return {
+    client,
+    link,
+    get: async (options?: ReadOptions) => (await client.get(bucket, 'k', options))?.value.toString(),
+    put: (value: string, options?: WriteOptions) => outcome(client.put(bucket, 'k', value, options)),
+    append: (value: string, options?: WriteOptions) => outcome(client.append(bucket, 'k', value, options)),
+    all: (calls: Promise<unknown>[]) => s.wait(Promise.all(calls)),
+    async deliverHeld() {
+      for (const send of held.splice(0)) send();
+      await s.run(200);
+    },
+  };
+}
+
+const holding =
+  (value: string) =>
+  (operations: Operation[]): Fate =>
+    operations.some((operation) => operation.value.toString() === value) ? 'held' : 'delivered';
+
+test(
+  'writes and reads of every level share one message, and a resent read returns its first result',
+  clusterScenario(small, async (t, s) => {
+    const { link, get, put, append, all } = await begin(s);
+    const run = (...levels: ReadOptions[]) =>
+      all([
+        put('a'),
+        append('b'),
+        get(),
+        append('c', { requestId: `r${link.messages}` }),
+        get(levels[0]),
+        put('x', { ifAbsent: true }),
+        get(levels[1]),
+        append('d'),
+        get(),
+      ]);
+    const expected = ['ok', 'ok', 'ab', 'ok', 'abc', 'CONFLICT no', 'abc', 'ok', 'abcd'];
+    t.deepEqual(await run({ consistency: 'one' }, { consistency: 'quorum' }), expected);
+    t.is(link.messages, 2);
+    link.fate = () => (link.messages === 4 ? 'unanswered' : 'delivered');
+    t.deepEqual(await run(), expected);
+  }),
+);
+
+test(
+  'large reads, reads of versions and invalid calls keep their places in a batch',
+  clusterScenario(small, async (t, s) => {
+    const { client, get, put, append, all } = await begin(s, { history: 10 });
+    const large = 'x'.repeat(5000);
+    const versions = async () => (await client.history(bucket, 'k'))?.versions.length;
+    const outcomes = await all([
+      put('a'),
+      put(large),
+      get(),
+      append('b'),
+      versions(),
+      put('c', { ttlMs: -1 }),
+      get(),
+      put('d'),
+      get(),
+    ]);
+    t.deepEqual(outcomes, ['ok', 'ok', large, 'ok', 3, 'BAD_REQUEST no', `${large}b`, 'ok', 'd']);
+  }),
+);
+
+test(
+  'a write that timed out or was aborted, alone or in a batch, never lands after a later one',
+  clusterScenario(small, async (t, s) => {
+    const { link, get, put, all, deliverHeld } = await begin(s);
+    link.fate = holding('late');
+    for (const isBatched of [false, true]) {
+      for (const code of ['TIMEOUT', 'CLOSED']) {
+        const control = new AbortController();
+        const ending = code === 'TIMEOUT' ? { timeoutMs: 300 } : { [abortSignal]: control.signal };
+        // A request id bypasses the session, which would refuse the late write by itself.
+        const calls = [
+          ...(isBatched ? [put('first')] : []),
+          put('late', { ...ending, requestId: `${code}${isBatched}` }),
+          put('last'),
+        ];
+        await s.run(200);
+        control.abort();
+        t.deepEqual((await all(calls)).slice(-2), [`${code} unknown`, 'ok']);
+        await deliverHeld();
+        t.is(await s.wait(get()), 'last');
+      }
+    }
+  }),
+);
+
+test(
+  'a burst keeps its order through a failover and a split',
+  clusterScenario(small, async (t, s) => {
+    const { link, get, append, all, deliverHeld } = await begin(s);
+    link.fate = () => (['held', 'unanswered'] as const)[link.messages % 7] ?? 'delivered';
+    const calls: Promise<unknown>[] = [];
+    const expected: string[] = [];
+    const { map, leaders } = await s.wait(s.client.raw.map());
+    for (let at = 0, value = ''; at < 150; at++) {
+      if (at === 10) s.order({ op: 'split', shard: map.shards[0]?.id ?? 0, at: ringHash(Buffer.from('k')) });
+      if (at === 70) s.isolate([leaders[0] ?? '']);
+      if (at % 20 === 0) await deliverHeld();
+      value += `${at},`;
+      calls.push(append(`${at},`), get());
+      expected.push('ok', value);
+      await s.run(20);
+    }
+    t.deepEqual(await all(calls), expected);
+    t.is(s.map.shards.length, 2);
+  }),
+);
+
+test(
+  'writes that turn into transactions keep their places in a batch',
+  clusterScenario(small, async (t, s) => {
+    const { client, get, put, all } = await begin(s);
+    await s.ask({ op: 'createIndex', name: bucket, index: 'id', on: '$.id', unique: true });
+    await s.run(2000);
+    await s.ask({ op: 'setUnique', name: bucket, index: 'id', unique: 'checking' });
+    await s.run(1000);
+    await s.wait(client.put(bucket, 'other', '{"id":9}'));
+    const outcomes = await all([
+      put('{}'),
+      put('{"id":1}'),
+      get(),
+      put('{"id":9}'),
+      put('{"id":2}'),
+      get(),
+      put('{}'),
+      get(),
+    ]);
+    t.deepEqual(outcomes, ['ok', 'ok', '{"id":1}', 'NOT_UNIQUE no', 'ok', '{"id":2}', 'ok', '{}']);
+  }),
+);
+
+test(
+  'a batch follows the name of its bucket to a new one',
+  clusterScenario(small, async (t, s) => {
+    const { link, get, put, append, all } = await begin(s);
+    link.fate = holding('a');
+    const calls = [put('old'), append('a'), get(), append('b'), get()];
+    await s.run(100);
+    await s.ask({ op: 'removeBucket', name: bucket });
+    await s.ask({ op: 'createBucket', name: bucket });
+    link.fate = () => 'delivered';
+    // The held message may have reached the old bucket, so its writes are not repeated.
+    t.deepEqual(await all(calls), ['ok', 'NOT_FOUND unknown', undefined, 'NOT_FOUND unknown', undefined]);
+    await s.ask({ op: 'removeBucket', name: bucket });
+    await s.ask({ op: 'createBucket', name: bucket });
+    t.deepEqual(await all([append('a'), append('b'), get(), append('c'), get()]), ['ok', 'ok', 'ab', 'ok', 'abc']);
+  }),
+);
+
+test(
+  'a leaderless bucket keeps the order while nothing fails, and a stuck write does not block its key',
+  clusterScenario(small, async (t, s) => {
+    const { link, get, put, all } = await begin(s, { mode: 'leaderless', merge: 'newest' });
+    t.deepEqual(await all([put('a'), put('b'), put('c'), get(), put('d'), get()]), ['ok', 'ok', 'ok', 'c', 'ok', 'd']);
+    link.fate = holding('stuck');
+    const calls = [put('stuck', { timeoutMs: 8000 }), put('e', { timeoutMs: 3000 })];
+    t.is((await all(calls))[1], 'ok');
+  }),
+);

@@ -3,7 +3,6 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { nodeId, RingraftError } from '../../base/index.js';
-import { connectRequests } from '../../client/api/index.js';
 import {
   type ChangesConnection,
   type ConnectRequest,
@@ -12,7 +11,6 @@ import {
 } from '../../client/connection/index.js';
 import type { KeyClient, RingraftClient } from '../../client/core/index.js';
 import { loadConfig } from '../../protocol/config/index.js';
-import { connectNats } from '../../protocol/transport/index.js';
 import type { LeadersSetting } from '../../protocol/wire/index.js';
 import { brokerOf, type FaultTarget, SmallDisk } from '../../tools/faults/index.js';
 import {
@@ -111,6 +109,8 @@ async function writeLogins(
 
 export class ChaosCluster {
   readonly ground: FaultTarget;
+  /** Their clients do not own these connections. */
+  private readonly applications: ChangesConnection[] = [];
 
   private constructor(
     private readonly state: LocalState,
@@ -176,11 +176,9 @@ export class ChaosCluster {
   applicationConnector(timeoutMs: number): ((node: string) => Promise<KeyClient>) | undefined {
     if (this.state.secureDirectory === undefined) return undefined;
     return async (node) => {
-      const { config, servers } = this.requestOf(node, timeoutMs);
-      const bus = await connectNats({ ...config?.nats, servers, name: applicationName, connectTimeoutMs: timeoutMs }, [
-        'client',
-      ]);
-      return connectRequests(bus, { prefix: 'kv', timeoutMs, ownsBus: true });
+      const connection = await connectForChanges(this.requestOf(node, timeoutMs));
+      this.applications.push(connection);
+      return connection.keys;
     };
   }
 
@@ -224,6 +222,7 @@ export class ChaosCluster {
   }
 
   async stop(): Promise<void> {
+    await Promise.allSettled(this.applications.splice(0).map((connection) => connection.close()));
     await stopLocalCluster(this.stateDirectory, systemPorts);
     // The nodes' data is kept as evidence in case of a violation.
     for (const disk of this.disks.values()) disk.unmountAndKeep();

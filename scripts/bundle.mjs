@@ -116,6 +116,24 @@ const sharedSettings = {
 };
 
 /**
+ * esbuild puts a file into the chunks of every entry point that can reach it, used or not. Through the core's index.js,
+ * `ringraft/kv` would load the whole core and a NATS client.
+ */
+const schedulerOnly = {
+  name: 'scheduler-only',
+  setup({ onResolve, onLoad }) {
+    const namespace = 'scheduler-only';
+    onResolve({ filter: /^\.\.\/core\/index\.js$/ }, ({ resolveDir }) =>
+      resolveDir.endsWith('nats-kv') ? { path: 'core', namespace } : undefined,
+    );
+    onLoad({ filter: /^core$/, namespace }, () => ({
+      contents: "export { Call } from './call.js'; export { CallScheduler } from './scheduler.js';",
+      resolveDir: join(root, 'dist/src/client/core/calls'),
+    }));
+  },
+};
+
+/**
  * The `external` packages are not bundled, and are dependencies of the installed package. The licences of the bundled
  * packages are written next to the code.
  */
@@ -133,7 +151,7 @@ async function bundle(name, entryPoints, external, options = {}) {
     format: 'esm',
     target: 'node20',
     external,
-    plugins: [s3Sdk, openTelemetry, oneTslib, natsPackage, declarations, bindings, sharedSettings],
+    plugins: [s3Sdk, openTelemetry, oneTslib, natsPackage, schedulerOnly, declarations, bindings, sharedSettings],
     logLevel: 'error',
     metafile: true,
     ...compact,

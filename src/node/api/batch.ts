@@ -8,27 +8,26 @@
  *    gigabytes.
  * 3. A value that a write removed is never lost for lack of space either. Such writes share half of the space, reserved
  *    at the start, and one whose value exceeds its share does nothing.
+ * 4. The operations on one key take effect in the order of the request.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import type { BatchOperation, BatchResult, Settled } from '../../client/core/index.js';
-import { type OperationName, operationNames } from '../../protocol/operations/index.js';
-import { encodePublicAnswer, maxPublicBatch } from '../../protocol/wire/index.js';
+import { type BatchOperation, type BatchResult, isGone, type Settled } from '../../client/core/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import { encodePublicAnswer } from '../../protocol/wire/index.js';
+import { chainsOf, type Item, type Items, isItem, type KeyChain, parseItems } from './batch-items.js';
 import type { Serving, Work } from './endpoint.js';
-import { badRequest, type Fields, quoted } from './fields.js';
-import { type KeyOperation, keyOperations } from './operations.js';
-import { timeoutOf } from './options.js';
+import type { Fields } from './fields.js';
 import { type Answer, type AnswerFields, errorFields, type Form, headersOf, jsonFields } from './response.js';
 import { surroundingBytes, tellingWithin } from './response-budget.js';
 
 /** The maximum size of an outcome's short form, which has no key, value or error message. */
-const shortFormBytes = 256;
+export const shortFormBytes = 256;
 /**
- * The number of value reads in the first round, which also runs all other operations. Each further round is twice as
- * large.
+ * The number of value reads in the first round, which also runs all other operations that need not wait for a later
+ * read. Each further round is twice as large.
  */
 const firstRoundGets = 64;
 
-export type Item = { readonly operation: KeyOperation; readonly asked: BatchOperation };
 type Outcome = AnswerFields | RingraftError;
 
 const tellsOldValue = (item: Item | RingraftError): boolean => !isRingraftError(item) && item.operation.tellsOldValue;
@@ -50,48 +49,24 @@ export const doneWithoutSpace = new RingraftError(
   { happened: 'unknown' },
 );
 
-function parseItem(open: () => Fields, timeoutMs: number | undefined): Item | RingraftError {
-  try {
-    const fields = open();
-    const name = fields.string('op');
-    if (name === undefined) throw badRequest(`${fields.nameOf('op')} is missing`);
-    const operation = keyOperations.get(name as OperationName);
-    if (operation === undefined) throw badRequest(`unknown op ${quoted(name)}; there are ${operationNames.join(', ')}`);
-    const asked = operation.parse(fields);
-    fields.finish();
-    if (timeoutMs === undefined) return { operation, asked };
-    return { operation, asked: { ...asked, options: { timeoutMs, ...asked.options } } as BatchOperation };
-  } catch (error) {
-    if (!isRingraftError(error)) throw error;
-    return error;
-  }
-}
-
 /**
  * The number of batched operations that weigh as much as one request. They cost a node much less than separate
  * requests.
  */
 export const operationsPerRequest = 4;
 
-/** An invalid operation becomes an error in its position. Throws if the batch as a whole is invalid. */
-export function parseItems(fields: Fields): readonly (Item | RingraftError)[] {
-  const timeoutMs = timeoutOf(fields);
-  const opens = fields.list('ops');
-  fields.finish();
-  if (opens === undefined) throw badRequest(`${fields.nameOf('ops')} is missing`);
-  if (opens.length > maxPublicBatch) {
-    throw new RingraftError('TOO_LARGE', `a batch has at most ${maxPublicBatch} operations, not ${opens.length}`);
-  }
-  return opens.map((open) => parseItem(open, timeoutMs));
+export const batchWeight = (operations: number): number => Math.max(1, Math.ceil(operations / operationsPerRequest));
+
+export function prepareBatch(fields: Fields, bucket: string, form: Form, headers: BusMessage['headers']): Work {
+  const items = parseItems(fields, headers);
+  return { weight: batchWeight(items.length), run: (serving) => new BatchRun(serving, bucket, form, items).run() };
 }
 
-export function prepareBatch(fields: Fields, bucket: string, form: Form): Work {
-  const items = parseItems(fields);
-  const weight = Math.max(1, Math.ceil(items.length / operationsPerRequest));
-  return { weight, run: (serving) => new BatchRun(serving, bucket, form, items).run() };
-}
+type OnSettled = (at: number, settled: Settled<BatchResult>) => void;
 
-class BatchRun {
+export class BatchRun {
+  private readonly items: Items;
+  private readonly chains: ReadonlyMap<number, KeyChain>;
   private readonly pieces: Buffer[] = [];
   private freeBytes: number;
   /** The kinds of operation of which a result has not fitted. Later rounds skip reads of these kinds. */
@@ -103,7 +78,7 @@ class BatchRun {
     private readonly serving: Serving,
     private readonly bucket: string,
     private readonly form: Form,
-    private readonly items: readonly (Item | RingraftError)[],
+    items: Items,
   ) {
     this.freeBytes = serving.maxPayloadBytes - surroundingBytes - items.length * shortFormBytes;
     if (this.freeBytes < 0) {
@@ -113,59 +88,105 @@ class BatchRun {
     const telling = items.filter(tellsOldValue).length;
     this.reservedBytes = telling === 0 ? 0 : Math.floor(this.freeBytes / (2 * telling));
     this.freeBytes -= telling * this.reservedBytes;
+    this.items = items.map((item) =>
+      isItem(item) && tellsOldValue(item)
+        ? { ...item, asked: tellingWithin(this.reservedBytes, form, item.asked) }
+        : item,
+    );
+    this.chains = chainsOf(this.items);
   }
 
   async run(): Promise<Answer> {
-    const first: number[] = [];
-    const later: number[] = [];
-    let gets = 0;
-    for (const [at, item] of this.items.entries()) {
-      if (isRingraftError(item)) this.settle(at, item);
-      else if (readsValues(item.asked) && ++gets > firstRoundGets) later.push(at);
-      else first.push(at);
-    }
-    this.settleAll(first, await this.ask(first));
-    for (let begin = 0, size = 2 * firstRoundGets; begin < later.length; begin += size, size *= 2) {
-      await Promise.all(later.slice(begin, begin + size).map((at) => this.readOn(at)));
-    }
+    const [first = [], ...later] = this.rounds();
+    const single = first.filter((at) => !this.chains.has(at));
+    const results: Settled<BatchResult>[] = [];
+    const keep: OnSettled = (at, settled) => {
+      results[at] = settled;
+    };
+    const [ofSingle] = await Promise.all([
+      this.serving.client.batch(
+        this.bucket,
+        single.map((at) => (this.items[at] as Item).asked),
+      ),
+      this.runRound(
+        first.filter((at) => this.chains.has(at)),
+        keep,
+      ),
+    ]);
+    ofSingle.forEach((settled, index) => void keep(single[index] as number, settled));
+    const gone = results.flatMap((settled) => (!settled.ok && isGone(settled.error) ? [settled.error] : []));
+    if (gone[0] !== undefined && gone.length === first.length) throw gone[0];
+    results.forEach((settled, at) => void this.settle(at, this.outcome(at, settled)));
+    // These results are encoded on arrival, so that a large round retains no values.
+    for (const round of later) await this.runRound(round, (at, settled) => this.settle(at, this.outcome(at, settled)));
     return this.answer();
   }
 
-  private ask(places: readonly number[]): Promise<Settled<BatchResult>[]> {
-    const { client } = this.serving;
-    const asked = places.map((at) => {
-      const item = this.items[at] as Item;
-      return tellsOldValue(item) ? tellingWithin(this.reservedBytes, this.form, item.asked) : item.asked;
-    });
-    return client.batch(this.bucket, asked);
+  /** Runs a key's batch, whose values are expected to fit, in one round. Its results omit the key. */
+  async runOnKey(onEnd: (at: number, error: RingraftError | undefined) => void): Promise<Answer> {
+    await this.runRound(
+      this.rounds()
+        .flat()
+        .sort((one, other) => one - other),
+      (at, settled) => {
+        const outcome = this.outcome(at, settled, false);
+        onEnd(at, isRingraftError(outcome) ? outcome : undefined);
+        this.settle(at, outcome);
+      },
+    );
+    return this.answer();
   }
 
-  /**
-   * Runs one read of a later round. Its result is encoded on arrival, so that a large round retains no values. An error
-   * becomes this item's outcome, so that the outcomes of writes are not lost.
-   */
-  private async readOn(at: number): Promise<void> {
-    const { asked } = this.items[at] as Item;
-    try {
-      if (this.overflowed.has(asked.op)) throw noSpace;
-      this.settle(at, this.outcome(at, { ok: true, result: await this.serving.client.run(this.bucket, asked) }));
-    } catch (error) {
-      if (!isRingraftError(error)) throw error;
-      this.settle(at, error);
+  /** Settles the invalid operations, and returns the positions of the others. */
+  private rounds(): number[][] {
+    const rounds: number[][] = [[]];
+    const lastRounds = new Map<KeyChain | undefined, number[]>();
+    let freeGets = firstRoundGets;
+    for (const [at, item] of this.items.entries()) {
+      if (!isItem(item)) {
+        this.settle(at, item);
+        continue;
+      }
+      const chain = this.chains.get(at);
+      const isValueRead = readsValues(item.asked);
+      if (isValueRead && freeGets-- === 0) freeGets += firstRoundGets * 2 ** (rounds.push([]) - 1);
+      const round = (isValueRead ? rounds.at(-1) : (lastRounds.get(chain) ?? rounds[0])) as number[];
+      round.push(at);
+      if (chain !== undefined) lastRounds.set(chain, round);
     }
+    return rounds;
   }
 
-  private settleAll(places: readonly number[], results: readonly Settled<BatchResult>[]): void {
-    for (const [index, at] of places.entries())
-      this.settle(at, this.outcome(at, results[index] as Settled<BatchResult>));
+  /** An error becomes the outcome of its operation, so that the outcomes of writes are not lost. */
+  private async runRound(positions: readonly number[], onSettled: OnSettled): Promise<void> {
+    const { serving, bucket } = this;
+    const groups = new Map<KeyChain | undefined, number[]>();
+    for (const at of positions) {
+      const { operation, asked } = this.items[at] as Item;
+      const chain = this.chains.get(at);
+      if (operation.isRead && this.overflowed.has(asked.op)) onSettled(at, { ok: false, error: noSpace });
+      else if (groups.get(chain)?.push(at) === undefined) groups.set(chain, [at]);
+    }
+    const ends = [...groups].flatMap(([chain, group]) => {
+      const results =
+        chain?.run(serving, bucket, group) ??
+        group.map((at) => serving.client.run(bucket, (this.items[at] as Item).asked));
+      return group.map((at, index) =>
+        (results[index] as Promise<BatchResult>).then(
+          (result) => onSettled(at, { ok: true, result }),
+          (error: Error) => onSettled(at, { ok: false, error }),
+        ),
+      );
+    });
+    await Promise.all(ends);
   }
 
-  private outcome(at: number, settled: Settled<BatchResult>): Outcome {
+  private outcome(at: number, settled: Settled<BatchResult>, hasKey = true): Outcome {
     try {
       if (!settled.ok) throw settled.error;
       const { operation, asked } = this.items[at] as Item;
       const shown = operation.show(settled.result, this.serving.clock.wallMs());
-      return { key: asked.key as Buffer, ...shown };
+      return hasKey ? { key: asked.key as Buffer, ...shown } : shown;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       return error;

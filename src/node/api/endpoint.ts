@@ -18,6 +18,8 @@ export type Serving = {
   readonly client: RingraftClient;
   readonly clock: Clock;
   readonly maxPayloadBytes: number;
+  /** Returns a writer that no other request has. */
+  readonly newWriter: () => number;
   readonly watches: Pick<Watches, 'ask' | 'shardCount'>;
   readonly beats: Keepalives;
   readonly ranges: RangeReads;

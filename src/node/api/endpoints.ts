@@ -6,6 +6,7 @@
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { keepsOrderHeader, orderedHeader, streamedHeader } from '../../protocol/wire/index.js';
 import { prepareBatch } from './batch.js';
+import { applyOrder } from './batch-items.js';
 import type { Endpoint, Serving, Work } from './endpoint.js';
 import type { Fields } from './fields.js';
 import { prepareFind } from './find.js';
@@ -39,6 +40,7 @@ function prepareOne(
 ): Work {
   const asked = operation.parse(fields);
   fields.finish();
+  applyOrder([{ operation, asked }], headers);
   const { name } = operation;
   const { options = {} } = asked;
   const run = async ({ client, clock, maxPayloadBytes, keepsCallOrder }: Serving): Promise<Answer> => {
@@ -78,9 +80,8 @@ export const endpoints: readonly Endpoint[] = [
     message: 'KvBatchRequest',
     mayBeEmpty: false,
     prepare: (fields, bucket, form, _prefix, headers) => {
-      const streamed = headers?.[streamedHeader];
-      if (streamed === undefined) return prepareBatch(fields, bucket, form);
-      return prepareStreamedBatch(fields, bucket, form, streamed);
+      if (headers?.[streamedHeader] === undefined) return prepareBatch(fields, bucket, form, headers);
+      return prepareStreamedBatch(fields, bucket, form, headers);
     },
   },
   {

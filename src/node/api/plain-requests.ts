@@ -1,14 +1,29 @@
 /**
- * The fast path of the NATS API: `get`, `put` and `del` with the key in the subject and no headers. Such a request has
- * no options to parse, and its usual response has a fixed set of headers.
+ * The fast path of the NATS API: `get`, `put` and `del` with the key in the subject and no header but that of
+ * their order. Such a request has no options to parse, and its usual response has a fixed set of headers.
  *
  * Invariant: a caller cannot tell this path from the general one. Anything unusual in a request is left to the general
  * path before any work is done, and any unusual outcome is rendered by the general path's code.
  */
 import { type Clock, emptyBytes, RingraftError } from '../../base/index.js';
-import type { BatchResult, DeleteResult, LookUpResult, PutResult, RingraftClient } from '../../client/core/index.js';
+import {
+  type BatchResult,
+  callOrder,
+  type DeleteResult,
+  type LookUpResult,
+  noOptions,
+  type PutResult,
+  type RingraftClient,
+  type WriteOptions,
+} from '../../client/core/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
-import { answerHeaders, missingKeyMessage, unfitForSubject } from '../../protocol/wire/index.js';
+import {
+  answerHeaders,
+  missingKeyMessage,
+  orderHeader,
+  parseOrder,
+  unfitForSubject,
+} from '../../protocol/wire/index.js';
 import type { Ticket } from './admission.js';
 import type { Received, Served } from './long-request.js';
 import { type KeyOperation, keyOperations } from './operations.js';
@@ -39,6 +54,16 @@ const notFound = errorAnswer(
   }),
 );
 
+/** Undefined if there is another header, or the order is invalid. */
+function orderIn(headers: BusHeaders): WriteOptions | undefined {
+  for (const name in headers) if (name !== orderHeader) return undefined;
+  try {
+    return { [callOrder]: parseOrder(headers[orderHeader] ?? '', 1)[0] } as WriteOptions;
+  } catch {
+    return undefined;
+  }
+}
+
 export class PlainRequests {
   constructor(private readonly parts: PlainRequestsParts) {}
 
@@ -50,21 +75,23 @@ export class PlainRequests {
     beganMs: number,
   ): boolean {
     const { name } = served.endpoint;
-    if (headers !== undefined || hasBadHeaders === true) return false;
+    if (hasBadHeaders === true) return false;
     if (name !== 'put' && !((name === 'get' || name === 'del') && payload.length === 0)) return false;
     const bucketAt = served.subjectRoot.length;
     const dotAt = subject.indexOf('.', bucketAt);
     if (dotAt < 0) return false;
     const key = subject.slice(dotAt + 1);
     if (unfitForSubject(key) !== undefined) return false;
+    const options = headers === undefined ? noOptions : orderIn(headers);
+    if (options === undefined) return false;
     const { client, settle } = this.parts;
     const bucket = subject.slice(bucketAt, dotAt);
     const received: Received = { served, replyTo, form: 'raw', beganMs, subject };
     const fail = (error: unknown): Promise<void> => settle(received, ticket, Promise.reject(error));
     if (name === 'get') void client.lookUp(bucket, key).then((found) => this.onGet(received, ticket, found), fail);
     else if (name === 'put')
-      void client.put(bucket, key, payload).then((done) => this.onPut(received, ticket, done), fail);
-    else void client.delete(bucket, key).then((done) => this.onDelete(received, ticket, done), fail);
+      void client.put(bucket, key, payload, options).then((done) => this.onPut(received, ticket, done), fail);
+    else void client.delete(bucket, key, options).then((done) => this.onDelete(received, ticket, done), fail);
     return true;
   }
 

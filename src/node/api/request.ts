@@ -4,10 +4,11 @@
  */
 import { emptyBytes, isRingraftError, repeatedField } from '../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../protocol/transport/index.js';
-import { contentTypeHeader, rawBatchHeader, scopeMark } from '../../protocol/wire/index.js';
+import { contentTypeHeader, keyBatchHeader, rawBatchHeader, scopeMark } from '../../protocol/wire/index.js';
 import type { Endpoint, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { JsonBody } from './json-body.js';
+import { prepareKeyBatch } from './key-batch.js';
 import type { Served } from './long-request.js';
 import { timeoutOf } from './options.js';
 import { ProtobufBody } from './protobuf-body.js';
@@ -31,6 +32,7 @@ const contentTypeOf = ({ headers }: BusMessage): string | undefined =>
 
 /** The form of the response. It is determined before any parsing, because an error response needs it too. */
 export function formOf(endpoint: Endpoint, { key }: Target, message: BusMessage): Form {
+  if (message.headers?.[keyBatchHeader] !== undefined) return 'protobuf';
   if (key !== undefined && endpoint.limitsKeys !== true) return 'raw';
   return contentTypeOf(message) === 'application/protobuf' ? 'protobuf' : 'json';
 }
@@ -96,6 +98,7 @@ export function fieldsOf(endpoint: Endpoint, target: Target, form: Form, message
 
 /** Parses a request that has been queued for `waitedMs`. Throws BAD_REQUEST, or TIMEOUT if that has used up its time. */
 export function workOf(endpoint: Endpoint, target: Target, form: Form, message: BusMessage, waitedMs: number): Work {
+  if (message.headers?.[keyBatchHeader] !== undefined) return prepareKeyBatch(endpoint.name, target, message, waitedMs);
   if (message.headers?.[rawBatchHeader] !== undefined)
     return prepareRawBatch(endpoint.name, target.bucket, target.key, message, waitedMs);
   const fields = afterWaiting(fieldsOf(endpoint, target, form, message), waitedMs);

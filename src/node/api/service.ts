@@ -25,6 +25,7 @@ import type { RingraftClient } from '../../client/core/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
+  keyBatchHeader,
   levelOf,
   nodeHeader,
   onceHeader,
@@ -59,6 +60,7 @@ import { type Answer, errorAnswer, errorText } from './response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
 import { WatchAdmission } from './watch-admission.js';
+import { writerSource } from './writers.js';
 
 export type ServiceOptions = {
   /** The first token or tokens of the API's subjects. The configuration defaults it to `kv`. */
@@ -119,6 +121,7 @@ class KvService implements Service {
   private readonly keepsCallOrder: () => boolean;
   private readonly plain: PlainRequests;
   private readonly subscriptions: BusSubscription[] = [];
+  private readonly newWriter = writerSource(() => this.bus.newInbox());
   /** Includes the requests that wait for admission. */
   private inFlight = 0;
   private stopping: Promise<void> | undefined;
@@ -231,6 +234,7 @@ class KvService implements Service {
       client: this.client,
       clock: this.clock,
       maxPayloadBytes: this.bus.maxPayloadBytes,
+      newWriter: this.newWriter,
       watches: this.watches,
       beats: this.beats,
       ranges: this.ranges,
@@ -314,7 +318,7 @@ class KvService implements Service {
       const isCount = name === 'count' || (name === 'find' && peek(served, message, isCountingFind) === true);
       return isCount ? this.ranges.counts : this.ranges.pages;
     }
-    if (name === 'txn') return this.responder.transactions;
+    if (name === 'txn' && message.headers?.[keyBatchHeader] === undefined) return this.responder.transactions;
     if (this.leaderless.has(message.subject, served.subjectRoot)) return this.responder.leaderless;
     return name === 'renew' ? this.responder.renewals : this.responder.admission;
   }

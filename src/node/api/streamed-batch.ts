@@ -6,10 +6,14 @@
  * 1. Every operation gets exactly one result. Only the last response lacks `more`.
  * 2. A known result waits at most `lingerMs` for others.
  * 3. Less than two messages of results are held at a time, however large the values are.
+ * 4. The operations on one key take effect in the order of the request.
  */
 import { isRingraftError, RingraftError, type Timer } from '../../base/index.js';
+import type { BatchResult } from '../../client/core/index.js';
+import type { BusHeaders } from '../../protocol/transport/index.js';
 import { encodePublicAnswer, streamedHeader } from '../../protocol/wire/index.js';
-import { doneWithoutSpace, type Item, noSpace, parseItems } from './batch.js';
+import { batchWeight, doneWithoutSpace, noSpace } from './batch.js';
+import { chainsOf, type Item, type Items, isItem, parseItems } from './batch-items.js';
 import type { SendEarly, Serving, Work } from './endpoint.js';
 import { badRequest, type Fields } from './fields.js';
 import { type Answer, type AnswerFields, errorFields, type Form, headersOf } from './response.js';
@@ -17,13 +21,23 @@ import { type Answer, type AnswerFields, errorFields, type Form, headersOf } fro
 const lingerMs = 10;
 /** A larger result is replaced by TOO_LARGE. A response is sent once it holds twice as much. */
 const maxResultBytes = 16 * 1024;
+/** A client's single calls come in batches up to this size, and weigh as they would alone. A larger batch is a bulk call. */
+const maxSingleCalls = 128;
 
-export function prepareStreamedBatch(fields: Fields, bucket: string, form: Form, header: string): Work {
-  if (header !== 'true') throw badRequest(`header ${streamedHeader} is true, or absent`);
+const weightOf = (operations: number): number =>
+  Math.max(Math.min(operations, maxSingleCalls), batchWeight(operations));
+
+const refusingOldValue = (item: Items[number]): Items[number] =>
+  isItem(item) && item.operation.tellsOldValue
+    ? badRequest(`a streamed batch has no space for the value of ${item.operation.name}`)
+    : item;
+
+export function prepareStreamedBatch(fields: Fields, bucket: string, form: Form, headers: BusHeaders): Work {
+  if (headers[streamedHeader] !== 'true') throw badRequest(`header ${streamedHeader} is true, or absent`);
   if (form !== 'protobuf') throw badRequest(`header ${streamedHeader} needs a protobuf body`);
-  const items = parseItems(fields);
+  const items = parseItems(fields, headers).map(refusingOldValue);
   return {
-    weight: Math.max(1, items.length),
+    weight: weightOf(items.length),
     stream: (serving, sendEarly) => new StreamedBatch(serving, bucket, sendEarly).run(items),
   };
 }
@@ -49,7 +63,7 @@ class StreamedBatch {
   }
 
   /** Resolves with the last response. */
-  run(items: readonly (Item | RingraftError)[]): Promise<Answer> {
+  run(items: Items): Promise<Answer> {
     if (items.length === 0) {
       // With an empty batch, a client tests whether NATS passes on a second response. Between accounts it may not.
       this.sendKnown();
@@ -58,31 +72,35 @@ class StreamedBatch {
     this.open = items.length;
     return new Promise((resolve) => {
       this.finish = resolve;
-      for (let at = 0; at < items.length; at++) this.start(at, items[at] as Item | RingraftError);
+      const { serving } = this;
+      const chains = chainsOf(items);
+      items.forEach((item, at) => {
+        if (!isItem(item)) this.refuse(at, item);
+        else if (!chains.has(at)) this.follow(at, item, serving.client.run(this.bucket, item.asked));
+      });
+      for (const chain of new Set(chains.values())) {
+        const results = chain.run(serving, this.bucket);
+        for (const [index, at] of chain.positions.entries())
+          this.follow(at, items[at] as Item, results[index] as Promise<BatchResult>);
+      }
     });
   }
 
-  private start(at: number, item: Item | RingraftError): void {
-    if (isRingraftError(item)) {
-      this.serving.count(undefined, 0, item);
-      this.serving.onLostWrite?.(item);
-      this.add(at, encodeError(item));
-      return;
-    }
-    const { client, clock } = this.serving;
-    const { operation, asked } = item;
-    if (operation.tellsOldValue) {
-      this.settle(at, item, badRequest(`a streamed batch has no space for the value of ${operation.name}`));
-      return;
-    }
+  private refuse(at: number, error: RingraftError): void {
+    this.serving.count(undefined, 0, error);
+    this.serving.onLostWrite?.(error);
+    this.add(at, encodeError(error));
+  }
+
+  private follow(at: number, item: Item, running: Promise<BatchResult>): void {
     const fail = (error: unknown): void => {
       if (!isRingraftError(error)) throw error;
       this.settle(at, item, error);
     };
-    void client.run(this.bucket, asked).then((result) => {
+    void running.then((result) => {
       let shown: AnswerFields;
       try {
-        shown = operation.show(result, clock.wallMs());
+        shown = item.operation.show(result, this.serving.clock.wallMs());
       } catch (error) {
         fail(error);
         return;
@@ -119,7 +137,7 @@ class StreamedBatch {
   }
 
   private sendKnown(): void {
-    this.sendEarly(this.response(true), Math.max(1, this.open));
+    this.sendEarly(this.response(true), weightOf(this.open));
   }
 
   private response(more = false): Answer {

@@ -158,7 +158,7 @@ test('the batch’s timeout applies to operations without their own', async (t) 
     timeoutMs: 300,
     ops: [
       { op: 'get', key: 'a' },
-      { op: 'put', key: 'a', value: '', timeoutMs: 100 },
+      { op: 'put', key: 'other', value: '', timeoutMs: 100 },
     ],
   });
   t.deepEqual(

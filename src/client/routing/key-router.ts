@@ -81,7 +81,7 @@ export class KeyRouter implements CallRouter {
   private startIn(routed: RoutedCall, bucket: MapBucket): void {
     const { order, submitter, waits } = this.deps;
     const { call } = routed;
-    const isOrdered = call.isWrite && bucket.merging === undefined && !(call instanceof OperationCall);
+    const isOrdered = call.isWrite && bucket.merging === undefined && !(call instanceof OperationCall && routed.isBulk);
     routed.bucket = bucket;
     try {
       const operation = this.operationOf(call, bucket);

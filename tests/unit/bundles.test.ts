@@ -81,6 +81,14 @@ test('kvd loads the OpenTelemetry SDK only on demand', (t) => {
   t.deepEqual([hasSdk(false), hasSdk(true)], [false, true]);
 });
 
+test('ringraft/kv loads the scheduler, but neither the rest of the core nor a NATS client', (t) => {
+  const code = [...loadedBy('../lib/kv.js', true).files].map((path) => readFileSync(path, 'utf8')).join();
+  t.deepEqual(
+    ['CallScheduler', 'CoreClient', 'connectNats'].filter((name) => code.includes(name)),
+    ['CallScheduler'],
+  );
+});
+
 test('no file of an earlier bundle remains', (t) => {
   const programs = ['kvctl.js', 'kvd.js', 'job-reaper.js', 'fault-server.js', 'test-supervisor.js'];
   const wanted = new Set([

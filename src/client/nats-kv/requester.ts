@@ -95,7 +95,7 @@ export class Requester {
     readonly clock: Clock = systemClock,
     readonly random: Random = systemRandom,
   ) {
-    this.resender = new Resender(clock, random);
+    this.resender = new Resender(clock, random, async () => connection.flush?.());
   }
 
   /**

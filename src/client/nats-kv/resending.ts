@@ -28,9 +28,11 @@ export class Resender {
   private unanswered = 0;
   private readonly delay = new QueueDelay();
 
+  /** `flush` makes a round trip to the NATS server, behind all that is on the link in either direction. */
   constructor(
     private readonly clock: Clock,
     private readonly random: Random,
+    private readonly flush: () => Promise<unknown> = async () => {},
   ) {}
 
   /** Whether a request went unanswered recently. */
@@ -59,12 +61,23 @@ export class Resender {
     const deadlineMs = sentMs + timeoutMs;
     const queuedMs = queuedRequestMs * Math.max(0, this.unanswered++ - maxUnqueuedRequests);
     let timer: Timer | undefined;
+    let hasEnded = false;
     const response = new Promise<T>((resolve, reject) => {
       const onSilence = (copies: number): void => {
         if (this.delay.postpones(timeoutFactor, sentMs + timeoutFactor * silenceMs, clock.nowMs())) {
           timer = clock.after(copyIntervalMs, () => onSilence(copies));
           return;
         }
+        // A copy would only queue behind a backlog. Once that has passed, the node still needs time to respond.
+        const flushedAtMs = clock.nowMs();
+        const onFlushed = (): void => {
+          if (hasEnded) return;
+          if (clock.nowMs() - flushedAtMs < copyIntervalMs) sendCopy(copies);
+          else timer = clock.after(timeoutFactor * silenceMs, () => sendCopy(copies));
+        };
+        this.flush().then(onFlushed, onFlushed);
+      };
+      const sendCopy = (copies: number): void => {
         const leftMs = Math.floor(deadlineMs - clock.nowMs());
         if (timeoutFactor === 1) this.doubtUntilMs = clock.nowMs() + doubtMs;
         if (!isRepeatable || copies >= maxCopies || leftMs < 1) return;
@@ -79,6 +92,7 @@ export class Resender {
       timer = clock.after(timeoutFactor * (silenceMs + queuedMs), () => onSilence(1));
     });
     return response.finally(() => {
+      hasEnded = true;
       this.unanswered--;
       timer?.cancel();
     });

@@ -81,3 +81,14 @@ test('a request is not repeated while those ahead of it are being answered, and 
   await clock.until(Promise.all(Array.from({ length: 50 }, () => resender.send(send, 5000, true))));
   t.is(sent, 51);
 });
+
+test('a request is not repeated while it or its response is crossing a slow link', async (t) => {
+  const clock = new VirtualClock();
+  const at = (ms: number) => new Promise<void>((resolve) => clock.after(Math.max(1, ms - clock.nowMs()), resolve));
+  const resender = new Resender(clock, seededRandom(1), () => at(4000));
+  let sent = 0;
+  await clock.until(resender.send(() => at(4020 * ++sent), 5000, true));
+  t.deepEqual([sent, resender.expectsLoss, clock.armed], [1, false, 0]);
+  await clock.until(resender.send(() => at(++sent === 2 ? 50_000 : 0), 5000, true));
+  t.is(sent, 3, 'a lost one is repeated once the link is idle');
+});

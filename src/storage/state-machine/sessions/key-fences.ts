@@ -13,10 +13,9 @@
 import type { ShardId } from '../../../base/index.js';
 import { hash64 } from '../../../protocol/ring/index.js';
 import type { KeyName } from '../../../protocol/wire/index.js';
-import type { EnginePair } from '../../engine/index.js';
+import type { EngineBatch, EnginePair } from '../../engine/index.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { writeU48 } from '../records/numbers.js';
-import type { PendingWrites } from '../shards/pending-writes.js';
 
 /** Replicas must agree on these two limits, so changing one requires a feature level. */
 export const maxKeyFences = 10_000;
@@ -32,7 +31,7 @@ type Fence = {
   readonly atMs: number;
 };
 
-type Records = Pick<PendingWrites, 'put' | 'delete'>;
+type Records = Pick<EngineBatch, 'put' | 'delete'>;
 
 const keyHashOf = ({ bucketId, key }: KeyName): bigint => hash64(key, BigInt(bucketId));
 

@@ -4,8 +4,8 @@ import { type KeyName, type Operation, okCode } from '../../../protocol/wire/ind
 import type { Engine } from '../../engine/index.js';
 import { lastBucketId } from '../records/keys.js';
 import { clientIdBytes, requestKey } from '../records/remembered-keys.js';
-import type { ShardState } from '../shards/shard-state.js';
-import { decodeOutcome, slotsThatCount } from './request-records.js';
+import { decodeOutcome, slotsThatCount } from '../sessions/request-records.js';
+import type { ShardState } from './shard-state.js';
 
 type Write = Pick<Operation, 'bucketId' | 'key' | 'clientId' | 'sequence'>;
 

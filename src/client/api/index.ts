@@ -5,4 +5,5 @@ export { findCluster } from './discovery.js';
 export type { SitePage, SiteReader } from './site-reader.js';
 export type { RequestsOptions } from './types.js';
 export type { ChangePage, Watched, WatchedChange } from './watch-call.js';
+export { WatchPosition } from './watch-position.js';
 export { Watcher } from './watcher.js';

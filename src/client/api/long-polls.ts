@@ -8,11 +8,14 @@
  * 2. An attempt counts in its cohort until its response arrives, even if the request is already settled, because its
  *    node still counts it.
  * 3. Callers that share a request each get their own copy of the response, and abort independently.
+ * 4. When a request is settled, its unanswered attempts are cancelled at the nodes.
  */
 import { append, type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { streamIn } from '../../protocol/transport/index.js';
+import { cancelIdHeader } from '../../protocol/wire/index.js';
 import type { Outgoing } from './api-call.js';
+import { cancelIdOf, sendCancellation } from './cancellation.js';
 import { Cohort } from './cohort.js';
 import { LiveNodes, type LiveNodesParts } from './live-nodes.js';
 
@@ -27,6 +30,8 @@ export type LongPollCall<T> = {
   read(message: BusMessage): T;
   /** Called when NATS denied the last message. Returns whether there is another form to try. */
   tryOtherForm(): boolean;
+  /** The subject that cancels an attempt to `subject`. Absent if a node responds at once. */
+  cancelSubject?(subject: string): string;
 };
 
 export type LongPollOptions = {
@@ -62,6 +67,9 @@ type Request = {
    */
   isLost: boolean;
   readonly callers: Set<Caller>;
+  readonly cancelId: string;
+  /** The number of attempts that a node may still hold. */
+  openAttempts: number;
   isSettled: boolean;
   /** The latest attempt. */
   attempt: Attempt | undefined;
@@ -113,6 +121,7 @@ export class LongPolls {
   private readonly cohorts = new Map<string, Cohort<Attempt>>();
   private newest: Cohort<Attempt> | undefined;
   private lastNumber = 0;
+  private lastRequest = 0;
   private lastCohort = 0;
   private timer: Timer | undefined;
   private hasHeard = false;
@@ -146,6 +155,7 @@ export class LongPolls {
       // Responses may have been lost with the old connection.
       this.cohorts.clear();
       this.newest = undefined;
+      for (const { request } of this.attempts.values()) if (request.isSettled) this.cancel(request);
       for (const request of [...this.requests]) {
         if (request.attempt !== undefined) this.noteLost(request);
         this.send(request);
@@ -172,6 +182,8 @@ export class LongPolls {
         options,
         isLost: false,
         callers: new Set(),
+        cancelId: `${cancelIdOf(this.root)}-${++this.lastRequest}`,
+        openAttempts: 0,
         isSettled: false,
         attempt: undefined,
       };
@@ -213,7 +225,13 @@ export class LongPolls {
     this.requests.delete(request);
     this.stopSharing(request);
     for (const caller of request.callers) caller.signal.removeEventListener('abort', caller);
+    this.cancel(request);
     return request.callers;
+  }
+
+  private cancel({ apiCall, attempt, openAttempts, cancelId }: Request): void {
+    if (attempt === undefined || openAttempts === 0 || apiCall.cancelSubject === undefined) return;
+    sendCancellation(this.bus, apiCall.cancelSubject(attempt.subject), cancelId);
   }
 
   private stopSharing(request: Request): void {
@@ -252,9 +270,13 @@ export class LongPolls {
       const endsMs = nowMs + timeoutMs + graceMs;
       const attempt: Attempt = { request, number, subject, node, cohort, sentMs: nowMs, endsMs };
       request.attempt = attempt;
+      request.openAttempts++;
       this.attempts.set(number, attempt);
       cohort.members.add(attempt);
-      this.bus.publish('client', subject, payload, { replyTo: `${this.root}.${number}`, headers });
+      this.bus.publish('client', subject, payload, {
+        replyTo: `${this.root}.${number}`,
+        headers: { ...headers, [cancelIdHeader]: request.cancelId },
+      });
     } catch (error) {
       this.fail(request, error as Error);
     }
@@ -312,7 +334,7 @@ export class LongPolls {
   }
 
   private forget(attempt: Attempt): void {
-    this.attempts.delete(attempt.number);
+    if (this.attempts.delete(attempt.number)) attempt.request.openAttempts--;
     attempt.cohort.members.delete(attempt);
   }
 

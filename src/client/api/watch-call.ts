@@ -19,6 +19,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { Outgoing } from './api-call.js';
 import { isProtobuf, protobufHeaders } from './form-call.js';
+import { cancelSubjectOf } from './cancellation.js';
 import { FormChoice, type RequestForms } from './request-forms.js';
 import { decodeAnswer, errorIn, errorOf, parseObject, senseless } from './responses.js';
 
@@ -87,7 +88,7 @@ export class WatchCall {
   private readonly form: FormChoice;
 
   constructor(
-    prefix: string,
+    private readonly prefix: string,
     forms: RequestForms,
     private readonly asked: WatchParameters,
   ) {
@@ -159,6 +160,10 @@ export class WatchCall {
     // Without a token, the watch would restart from the beginning forever.
     if (page.since === '') throw senseless(subject, 'it does not tell where to go on', false);
     return page;
+  }
+
+  cancelSubject(subject: string): string {
+    return cancelSubjectOf(this.prefix, subject);
   }
 
   tryOtherForm(): boolean {

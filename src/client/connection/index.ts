@@ -1,5 +1,5 @@
 export type { JetStreamEntry, JetStreamStream, StreamAddress } from '../../protocol/transport/index.js';
-export type { ChangePage, ResetReason, Watched, WatchedChange } from '../api/index.js';
+export { type ChangePage, type ResetReason, type Watched, type WatchedChange, WatchPosition } from '../api/index.js';
 export {
   type Changes,
   type ChangesConnection,

@@ -1,10 +1,16 @@
 /** The SDK's watch: a bucket's changes as events, with keys and values in the program's own types. */
 import { RingraftError } from '../../base/index.js';
-import type { ChangePage, ChangeReader, ResetReason, Watched, WatchedChange } from '../api/index.js';
+import {
+  type ChangePage,
+  type ChangeReader,
+  type ResetReason,
+  type Watched,
+  type WatchedChange,
+  WatchPosition,
+} from '../api/index.js';
 import { scanFilter } from '../core/index.js';
 import type { Codecs } from './codecs.js';
 import type { WatchOptions } from './options.js';
-import { WatchPosition } from './watch-position.js';
 
 export type PutEvent<Value, Key = string> = {
   readonly type: 'put';
@@ -106,7 +112,8 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   /**
    * The resume token for the events yielded so far. Store it after handling an event, and pass it to a later watch to
    * continue there. The events of one page share a token, so some are repeated after a stop in the middle of a page. A
-   * change that was reported as undecodable is not repeated.
+   * change that was reported as undecodable is not repeated. After a stop in the first page of the existing entries, the
+   * later watch begins with a `reset`.
    */
   get since(): string | undefined {
     return this.position.since;
@@ -147,14 +154,15 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   private async read(): Promise<void> {
     try {
       const page = await this.reader.next();
-      const { isCaughtUp, resetReason: reason } = page;
-      const isReset = page.isReset || (this.page === undefined && this.position.isRestart);
-      if (isReset) this.isCaughtUp = false;
-      const isNews = isCaughtUp && !this.isCaughtUp;
+      if (this.isOver) return;
+      const changes = this.position.enter(page);
+      const { reset } = this.position;
+      if (reset !== undefined) this.isCaughtUp = false;
+      const isNews = page.isCaughtUp && !this.isCaughtUp;
       if (isNews) this.isCaughtUp = true;
       this.steps = [
-        ...(isReset ? [{ type: 'reset', ...(reason && { reason }) } as const] : []),
-        ...this.position.enter(page),
+        ...(reset ? [{ type: 'reset', ...reset } as const] : []),
+        ...changes,
         ...(isNews ? [{ type: 'caughtUp' } as const] : []),
       ];
       this.at = 0;

@@ -4,6 +4,7 @@ import type { RingraftClient } from '../../client/core/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { PublicRequestName } from '../../protocol/wire/index.js';
 import type { ResponseSink, Watches } from '../watch/index.js';
+import type { Cancellations } from './cancellations.js';
 import type { Fields } from './fields.js';
 import type { HeldKeepalive, Keepalives } from './keepalives.js';
 import type { RangeReads } from './range-reads.js';
@@ -25,6 +26,9 @@ export type Serving = {
   readonly ranges: RangeReads;
   /** Whether the cluster's feature level has the order of calls. */
   readonly keepsCallOrder: () => boolean;
+  readonly cancellations: Cancellations;
+  /** Undefined if the client cannot cancel the request. */
+  readonly cancelKey: string | undefined;
   /** Counts an operation of a streamed batch in the statistics of its own endpoint, which a malformed one lacks. */
   readonly count: (endpoint: string | undefined, tookMs: number, error: RingraftError | undefined) => void;
   /** Set for a request without a reply subject. A batch reports its failed writes here. */

@@ -27,9 +27,9 @@ export function prepareFind(fields: Fields, bucket: string, form: Form): Work {
   const run = (serving: Serving): Promise<Answer> => {
     const { ranges } = serving;
     const { timeoutMs } = options;
-    if (counts) return ranges.count((turn) => count(serving, asked, { ...options, [timeLeft]: turn.leftMs }));
+    if (counts) return ranges.count(serving, (turn) => count(serving, asked, { ...options, [timeLeft]: turn.leftMs }));
     if (rankOf === undefined) return ranges.page(timeoutMs, (turn) => find(serving, turn, asked, options));
-    return ranges.count((turn) => rank(serving, asked, rankOf, { ...options, [timeLeft]: turn.leftMs }));
+    return ranges.count(serving, (turn) => rank(serving, asked, rankOf, { ...options, [timeLeft]: turn.leftMs }));
   };
   return { weight: 1, run };
 }

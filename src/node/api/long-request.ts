@@ -5,6 +5,7 @@
 
 import type { TraceParent } from '../../protocol/wire/index.js';
 import type { Admission, Ticket } from './admission.js';
+import type { Cancellations } from './cancellations.js';
 import type { Endpoint, WaitingRequest } from './endpoint.js';
 import type { HeldKeepalive } from './keepalives.js';
 import type { Answer, Form } from './response.js';
@@ -25,6 +26,8 @@ export type Received = {
 
 export class LongRequest implements WaitingRequest {
   private beat: HeldKeepalive | undefined;
+  isCancelled = false;
+  onCancel: (() => void) | undefined;
 
   constructor(
     private readonly received: Received,
@@ -32,7 +35,14 @@ export class LongRequest implements WaitingRequest {
     /** Undefined once the request has been answered. */
     private longPolls: Admission | undefined,
     private readonly onSettled: (received: Received, ticket: Ticket, answer: Promise<Answer>) => Promise<void>,
+    private readonly cancellations: Cancellations,
+    private readonly cancelKey: string | undefined,
   ) {}
+
+  cancel(): void {
+    this.isCancelled = true;
+    this.onCancel?.();
+  }
 
   /** Attaches a keepalive, which is released when the request is answered. */
   hold(beat: HeldKeepalive): void {
@@ -54,6 +64,7 @@ export class LongRequest implements WaitingRequest {
 
   private settle(answer: Promise<Answer>): Promise<void> {
     this.beat?.release();
+    if (this.cancelKey !== undefined) this.cancellations.remove(this.cancelKey, this);
     this.longPolls = undefined;
     return this.onSettled(this.received, this.ticket, answer);
   }

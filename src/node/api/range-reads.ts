@@ -5,6 +5,7 @@
  */
 import type { Clock } from '../../base/index.js';
 import { Admission, type AdmissionLimits, type QueueBudget } from './admission.js';
+import type { Cancellations } from './cancellations.js';
 import { maxTimeoutMs } from './options.js';
 
 export const maxRunningCounts = 4;
@@ -34,6 +35,7 @@ export type RangeTurn = {
   readonly shareBytes: () => number;
 };
 
+type CancellableRequest = { readonly cancellations: Cancellations; readonly cancelKey: string | undefined };
 type Read<T> = (turn: RangeTurn) => Promise<T>;
 
 export class RangeReads {
@@ -65,8 +67,9 @@ export class RangeReads {
   }
 
   /** A count cannot be resumed, so its timeout applies to the wait for a slot and to each page, not to the whole count. */
-  count<T>(read: Read<T>): Promise<T> {
-    return read(this.turnOf(maxTimeoutMs));
+  count<T>({ cancellations, cancelKey }: CancellableRequest, read: Read<T>): Promise<T> {
+    const turn = this.turnOf(maxTimeoutMs);
+    return read({ ...turn, leftMs: () => (cancellations.has(cancelKey) ? 0 : turn.leftMs()) });
   }
 
   private turnOf(maxRunMs: number): RangeTurn {

@@ -1,6 +1,5 @@
 /**
- * The snapshot of an API scan or count. The node that serves a request keeps nothing: the snapshot's id names the nodes
- * that have it, so the next request may reach any node.
+ * The snapshot of an API scan or count. Its id names the nodes that have it, so the next request may reach any node.
  */
 import { checkSnapshotLevel, ignoreFailure, inSnapshot, type ScanOptions } from '../../client/core/index.js';
 import { snapshotsOf } from '../../client/routing/index.js';
@@ -32,7 +31,7 @@ export function askedSnapshot(fields: Fields, options: ScanOptions): AskedSnapsh
  * snapshot is released if the caller does not; one that the caller named stays, because the response may be lost.
  */
 export async function withSnapshot<T extends { readonly more: boolean }>(
-  { client }: Serving,
+  { client, cancellations, cancelKey }: Serving,
   { leftMs }: RangeTurn,
   { bucket, asked }: { readonly bucket: string; readonly asked: AskedSnapshot | undefined },
   read: (options: ScanOptions, id: string | undefined) => Promise<T>,
@@ -50,8 +49,14 @@ export async function withSnapshot<T extends { readonly more: boolean }>(
   } finally {
     if (id === undefined && result?.more !== true) await snapshot.tell('release').catch(ignoreFailure);
     else if (result?.more === false) await snapshot.tell('finish').catch(ignoreFailure);
+    else if (id === undefined && cancelKey !== undefined) cancellations.retain(cancelKey, releaserOf(snapshot.tell));
   }
 }
+
+/** For a client that never gets the response with the id. The closure must not retain the page. */
+const releaserOf = (tell: (notice: 'release') => Promise<void>) => ({
+  cancel: () => void tell('release').catch(ignoreFailure),
+});
 
 /** The work of a scan request that only renews or releases its snapshot. Undefined for any other request. */
 export function prepareNotice(fields: Fields, bucket: string, response: () => Answer): Work | undefined {

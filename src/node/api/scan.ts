@@ -239,7 +239,7 @@ export function prepareCount(fields: Fields, bucket: string, form: Form): Work {
   const run = async (serving: Serving): Promise<Answer> => {
     const { client, ranges } = serving;
     const level = new ScanLevel();
-    const { count } = await ranges.count((turn) =>
+    const { count } = await ranges.count(serving, (turn) =>
       withSnapshot(serving, turn, { bucket, asked }, async (snapshot) => ({
         count: await client.count(bucket, { ...options, ...snapshot, [timeLeft]: turn.leftMs, onLevel: level.note }),
         // A count does not finish a snapshot that a scan is reading.

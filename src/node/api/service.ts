@@ -43,6 +43,7 @@ import {
   usualLimits,
   waitingLimits,
 } from './admission.js';
+import { Cancellations, cancelKeyOf } from './cancellations.js';
 import { serveDiscovery } from './discovery.js';
 import type { Endpoint, SendEarly, Serving } from './endpoint.js';
 import { endpoints } from './endpoints.js';
@@ -116,6 +117,7 @@ class KvService implements Service {
   private readonly watchAdmission: WatchAdmission;
   private readonly watches: ServiceOptions['watches'];
   private readonly beats: Keepalives;
+  private readonly cancellations = new Cancellations();
   private readonly leaderless: LeaderlessSubjects;
   private readonly named: NamedRequests;
   private readonly keepsCallOrder: () => boolean;
@@ -229,7 +231,7 @@ class KvService implements Service {
     return this.served.map(({ counter }) => counter.snapshot());
   }
 
-  private servingFor({ subject, replyTo }: Received): Serving {
+  private servingFor({ subject, replyTo }: Received, cancelKey: string | undefined): Serving {
     return {
       client: this.client,
       clock: this.clock,
@@ -239,6 +241,8 @@ class KvService implements Service {
       beats: this.beats,
       ranges: this.ranges,
       keepsCallOrder: this.keepsCallOrder,
+      cancellations: this.cancellations,
+      cancelKey,
       count: this.count,
       onLostWrite:
         replyTo === undefined ? (error) => this.responder.lostWrites.note(subject, errorText(error)) : undefined,
@@ -247,6 +251,7 @@ class KvService implements Service {
 
   /** Every node receives this message, and only the one that it names responds. */
   private receiveNamed(served: Route, message: BusMessage): void {
+    this.cancellations.receive(message, served.subjectRoot);
     const { [nodeHeader]: named, ...headers } = message.headers ?? {};
     if (named === this.nodeId) this.receive(served, { ...message, headers });
   }
@@ -282,13 +287,17 @@ class KvService implements Service {
     const target = targetOf(message.subject, served.subjectRoot);
     const received = this.receivedOf(served, target, message, beganMs);
     const { form } = received;
-    const serving = this.servingFor(received);
     let answer: Promise<Answer>;
     try {
+      const cancelKey = cancelKeyOf(message, served.subjectRoot);
+      const serving = this.servingFor(received, cancelKey);
       const work = workOf(endpoint, target, form, message, waitedMs);
       ticket.grow(work.weight);
       if ('wait' in work) {
-        work.wait(serving, new LongRequest(received, ticket, this.watchAdmission.longPolls, this.onSettled));
+        const { longPolls } = this.watchAdmission;
+        const request = new LongRequest(received, ticket, longPolls, this.onSettled, this.cancellations, cancelKey);
+        work.wait(serving, request);
+        if (cancelKey !== undefined) this.cancellations.add(cancelKey, request);
         return;
       }
       if ('run' in work) answer = work.run(serving);

@@ -68,7 +68,8 @@ export class Backfill {
       // A target is never below the token's revision, because the token may come from a node whose feed was further
       // ahead.
       targets: this.cursor.shards.map(({ revision }, at) => Math.max(revision, this.cursor.since[at] as number)),
-      removals: this.isFirst ? undefined : { shard: 0, revision: this.cursor.since[0] as number },
+      // Even a watcher at revision 0 may have keys, from a page that it did not finish.
+      removals: this.cursor.isNew ? undefined : { shard: 0, revision: this.cursor.since[0] as number },
       last: undefined,
     };
     return true;

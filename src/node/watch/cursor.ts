@@ -160,7 +160,8 @@ export class Cursor {
   }
 
   get leftMs(): number {
-    return this.parts.watch.isReleased ? 0 : this.holdDeadline.leftMs;
+    const isEnded = this.parts.watch.isReleased || this.query.turns.request?.isCancelled === true;
+    return isEnded ? 0 : this.holdDeadline.leftMs;
   }
 
   rest(): Promise<void> {

@@ -258,6 +258,11 @@ export class LeaderlessRequest {
         if (this.last.length > 0 && turns.isSpent()) return this.told(turns.cut());
         continue;
       }
+      if (this.failingSinceMs !== undefined) {
+        // The changes of other shards do not wait for the silent one.
+        if (events.count > 0) return this.told(false);
+        continue;
+      }
       if (events.count > 0 || this.isReset || !this.isTold) return this.told(true);
       if (this.leftMs === 0) return this.told(true);
       turns.release();
@@ -324,9 +329,15 @@ export class LeaderlessRequest {
     const found = await this.find(after);
     if (await this.hasDiverged(found)) return this.beginAnew('diverged');
     if (found.shards.length < this.shards.length) return this.without();
+    const isBehind = found.shards.some(
+      ({ shardId, seen }) => beyond(this.seen.get(shardId) ?? noContext, seen).size > 0,
+    );
     for (const { shardId, seen } of found.shards) {
       this.seen.set(shardId, after.length === 0 ? seen : common(this.seen.get(shardId) ?? noContext, seen));
     }
+    // A lagging replica may list a key whose deletion the request's token covers. The watcher first needs the lowered
+    // token, in case it stops within this page.
+    if (isBehind && after.length > 0 && this.query.isForSite !== true) return this.told(false);
     for (const one of found.keys) {
       const event = this.eventOf(one);
       if (event.op === 'put' && !this.query.events.add(event)) return this.told(false);

@@ -72,6 +72,15 @@ export class ReadQueues {
   }
 }
 
+export type HeldRequest = {
+  /** Called when the request holds no read turn, and may wait long for a change or a leader. */
+  onWaiting?(): void;
+  /** The watcher has ended, and the request is answered as if its timeout had passed. */
+  readonly isCancelled?: boolean;
+  /** Set by what the request waits for, to end that wait. It may be called after the wait is over. */
+  onCancel?: (() => void) | undefined;
+};
+
 /** The admission slots (turns) that one request holds, and the read budget of its page. */
 export class ReadAdmission {
   private held: Map<ReadKind, WorkTurn> | undefined;
@@ -83,7 +92,7 @@ export class ReadAdmission {
   constructor(
     readonly queues: ReadQueues,
     private readonly endsMs: number,
-    private readonly request?: { onWaiting?(): void },
+    readonly request?: HeldRequest,
   ) {}
 
   /** Rejects with BUSY. */

@@ -11,18 +11,17 @@ import { append, type Clock, type RingraftError, type Timer } from '../../base/i
 import type { Change } from '../../storage/state-machine/index.js';
 import type { ShardFeed } from './bucket-feed.js';
 import { PrefixIndex, type Selection } from './prefix-index.js';
+import type { HeldRequest } from './read-admission.js';
 import type { Pages } from './response-format.js';
 
 /** The position of a woken group in each shard that woke it. In the other shards it is at the feed's revision. */
 export type Woken = ReadonlyMap<ShardFeed, number>;
 
 /** Receives the outcome of a request: exactly one call of `answer` or `fail`. */
-export type ResponseSink<Message = unknown> = {
+export type ResponseSink<Message = unknown> = HeldRequest & {
   /** May return a promise that resolves when the message has left the node, or was refused. */
   answer(message: Message): unknown;
   fail(reason: unknown): void;
-  /** Called when the request holds no read turn, and may wait long for a change or a leader. */
-  onWaiting?(): void;
 };
 
 /** One waiting request. */
@@ -53,9 +52,11 @@ export class WatcherGroup {
   }
 }
 
-function earliestOf(waiters: readonly Waiter[]): number {
+const deadlineOf = ({ endsMs, asker }: Waiter): number => (asker.isCancelled === true ? 0 : endsMs);
+
+export function earliestOf(waiters: readonly Waiter[]): number {
   let earliestMs = Number.POSITIVE_INFINITY;
-  for (const { endsMs } of waiters) earliestMs = Math.min(earliestMs, endsMs);
+  for (const waiter of waiters) earliestMs = Math.min(earliestMs, deadlineOf(waiter));
   return earliestMs;
 }
 
@@ -96,8 +97,11 @@ export class WatcherGroups {
       joined = new WatcherGroup(selection, pages, [...waiters]);
       this.waiting.add(selection, joined);
     } else append(joined.waiters, waiters);
+    for (const { asker } of waiters) asker.onCancel = this.lookSoon;
     this.lookBy(earliestOf(waiters));
   }
+
+  private readonly lookSoon = (): void => this.lookBy(0);
 
   private lookBy(endsMs: number): void {
     const { clock } = this.parts;
@@ -128,8 +132,8 @@ export class WatcherGroups {
         continue;
       }
       const { selection } = group;
-      const left = waiters.filter((waiter) => waiter.endsMs > nowMs);
-      const ended = waiters.filter((waiter) => waiter.endsMs <= nowMs);
+      const left = waiters.filter((waiter) => deadlineOf(waiter) > nowMs);
+      const ended = waiters.filter((waiter) => deadlineOf(waiter) <= nowMs);
       over.push(new WatcherGroup(selection, pages, ended));
       group.waiters = left;
       if (left.length === 0) this.waiting.remove(selection, group);

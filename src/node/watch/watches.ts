@@ -7,7 +7,6 @@ import {
   type BucketId,
   hasCode,
   levelFor,
-  lowest,
   RingraftError,
   type ShardId,
   supports,
@@ -35,7 +34,7 @@ import { headOf, selectionOf } from './resume-token.js';
 import { RetainedRemovals } from './retained-removals.js';
 import { SharedValues } from './shared-values.js';
 import { WatchRequest } from './watch-request.js';
-import { type ResponseSink, WatcherGroup, type Woken } from './watcher-groups.js';
+import { earliestOf, type ResponseSink, WatcherGroup, type Woken } from './watcher-groups.js';
 
 /** The cache of recent changes grows by `recentBytes` per watched bucket, for at most this many buckets. */
 const maxRecentShares = 4;
@@ -341,6 +340,9 @@ export class Watches {
     const otherSites = query.isForSite === true ? this.parts.otherSites : undefined;
     otherSites?.heard(bucket, query.since, query.settled);
     return this.listeners.during(bucket.id, selection, async (listener) => {
+      const { request } = query.turns;
+      if (request?.isCancelled === true) listener.release(undefined);
+      else if (request !== undefined) request.onCancel = () => listener.release(undefined);
       const answer = await new LeaderlessRequest({ ...parts, listener }, query).answer();
       otherSites?.told(bucket, answer);
       return answer;
@@ -364,7 +366,7 @@ export class Watches {
     const leaders = this.leaders;
     const onWoken = (group: WatcherGroup, woken: Woken): void => {
       // The whole group is answered by the earliest deadline of its requests.
-      const endsMs = lowest(group.waiters.map((waiter) => waiter.endsMs));
+      const endsMs = earliestOf(group.waiters);
       const timeoutMs = Math.max(0, endsMs - clock.nowMs());
       const turns = new ReadAdmission(this.reads, endsMs);
       void this.serve(parts, group, { since: undefined, timeoutMs, isFresh: false, turns }, woken);

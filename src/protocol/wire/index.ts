@@ -5,6 +5,7 @@ export * from './backups.js';
 export * from './bucket-settings.js';
 export * from './buckets.js';
 export * from './call-order.js';
+export * from './cancellation.js';
 export * from './changes.js';
 export * from './cluster-id.js';
 export * from './cluster-map.js';

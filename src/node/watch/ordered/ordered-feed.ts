@@ -9,6 +9,7 @@ import { type Clock, emptyBytes, pause, type Timer } from '../../../base/index.j
 import { type HistoryClaim, hasNews, type VersionPage } from '../../../protocol/wire/index.js';
 import { VersionTail } from '../../../storage/state-machine/index.js';
 import { isSelected, PrefixIndex, type Selection } from '../prefix-index.js';
+import type { HeldRequest } from '../read-admission.js';
 import { type OrderedBucket, retryMs, type VersionRequests } from './version-requests.js';
 
 /** What a reader has: everything up to revision `after`, in the history that the claim names. */
@@ -98,14 +99,16 @@ export class OrderedFeed {
    * Resolves at the next change of a selected key, after `waitMs`, or when the feed stops. No selected key has changed
    * between the feed's position at the call and the position that it resolves with.
    */
-  wait(selection: Selection, waitMs: number): Promise<VersionPosition> {
+  wait(selection: Selection, waitMs: number, request?: HeldRequest): Promise<VersionPosition> {
     return new Promise((wake) => {
       const waiter: Waiter = { selection, wake, timer: this.parts.clock.after(waitMs, () => this.wake(waiter)) };
       this.waiters.add(selection, waiter);
+      if (request !== undefined) request.onCancel = () => this.wake(waiter);
     });
   }
 
   private wake(waiter: Waiter): void {
+    if (!this.waiters.all.has(waiter)) return;
     waiter.timer.cancel();
     this.waiters.remove(waiter.selection, waiter);
     waiter.wake(positionAfter(this.last));

@@ -55,6 +55,7 @@ export class OrderedReads {
   async follow(bucket: OrderedBucket, selection: Selection, asked: VersionQuery, how: Following): Promise<VersionPage> {
     const { clock, check } = this.parts;
     const endsMs = clock.nowMs() + how.waitMs;
+    const request = how.turns?.request;
     let query = asked;
     for (let isFresh = how.isFresh; ; isFresh = false) {
       check(bucket);
@@ -68,13 +69,13 @@ export class OrderedReads {
         (!page.isComplete && page.head.droppedUpTo > query.after) || page.head.vanishedAt > query.shardRevision;
       const isQuiet =
         page.versions.length === 0 && page.upTo === page.head.revision && !page.isDiverged && !mayLackRemoval;
-      if (!isQuiet || clock.nowMs() >= endsMs) return page;
+      if (!isQuiet || clock.nowMs() >= endsMs || request?.isCancelled === true) return page;
       how.turns?.release();
       check(bucket);
       query = { ...query, ...positionAfter(page) };
       const feed = this.feedOf(bucket, page);
       if (feed.isPast(query)) continue;
-      const quiet = await feed.wait(selection, endsMs - clock.nowMs());
+      const quiet = await feed.wait(selection, endsMs - clock.nowMs(), request);
       if (quiet.after >= query.after && quiet.shardRevision >= query.shardRevision) query = { ...query, ...quiet };
     }
   }

@@ -119,7 +119,7 @@ export class OrderedRequest {
   async answer(): Promise<WatchAnswer> {
     const { clock } = this.parts;
     const endsMs = clock.nowMs() + this.query.timeoutMs;
-    for (let isFresh = this.query.isFresh || this.query.isStrict === true; ; isFresh = false) {
+    for (let isFresh = this.query.isFresh || this.query.isStrict === true; ; isFresh = this.query.isFresh) {
       // A listing skips a key that was written again, and the feed may not have that write yet.
       const page = await this.nextPage(Math.max(0, endsMs - clock.nowMs()), isFresh || this.isListing);
       if (page === undefined)
@@ -160,13 +160,16 @@ export class OrderedRequest {
     }
   }
 
-  /** Whether a removal that the watcher needs has left no marker, or no longer has one. A watcher at revision 0 knows no key. */
+  /**
+   * Whether a removal that the watcher needs has left no marker, or no longer has one. A watcher at revision 0 knows no
+   * key, unless it has a token: it may then have handled a part of the next page.
+   */
   private mayHaveMissed({ isComplete, head, versions }: VersionPage): boolean {
     const { position, isListing } = this;
     const seen = this.seenShardRevision;
     const { after, retainedUpTo } = position;
     // A page from memory still has the values that a purge has removed.
-    if (after === 0 && (isListing || retainedUpTo === 0))
+    if (after === 0 && (position === this.listing || seen === undefined))
       return isComplete && versions.length > 0 && head.vanishedAt > (seen ?? 0);
     if (seen === undefined ? head.vanishedAt > 0 && head.vanishedAfter >= after : head.vanishedAt > seen) return true;
     // A key whose marker was dropped before the last page was either reported then, or never sent.

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { RingraftError } from '../../../base/index.js';
 import { parseCount } from '../../../base/text/index.js';
-import type { ChangePage, Watched } from '../../../client/connection/index.js';
+import { type ChangePage, type Watched, WatchPosition } from '../../../client/connection/index.js';
 import { exitCodes, inOneLine, write } from '../../terminal/index.js';
 import { type Arguments, type Command, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
@@ -68,8 +68,14 @@ async function run(context: Context, args: Arguments): Promise<number> {
   const start = revision === undefined ? undefined : String(parseCount(revision, '--after-revision', 0));
   warnOfPattern(context, args);
   let isCaughtUp = false;
-  for await (const page of context.changes(keys, (await file?.read()) ?? start)) {
-    const { changes, since, isReset } = page;
+  const position = new WatchPosition((await file?.read()) ?? start);
+  for await (const received of context.changes(keys, position.nodeToken)) {
+    const changes = position.enter(received);
+    const { reset } = position;
+    const isReset = reset !== undefined;
+    const page = { ...received, changes, isReset, ...(reset?.reason && { resetReason: reset.reason }) };
+    // If this run ends within the first page of a listing, the next must begin with a reset.
+    await file?.write(position.since);
     if (isReset) isCaughtUp = false;
     const isNews = page.isCaughtUp && !isCaughtUp;
     isCaughtUp ||= page.isCaughtUp;
@@ -83,7 +89,8 @@ async function run(context: Context, args: Arguments): Promise<number> {
     }
     const behind = isNews ? reportWatchEvent(context, 'caughtUp') : '';
     if (command === undefined) await write(context.io.out, behind);
-    await file?.write(since);
+    position.leave(page);
+    await file?.write(position.since);
   }
   return exitCodes.interrupted;
 }

@@ -22,8 +22,8 @@ export class SinceFile {
    * Writes the token atomically and durably. A partly written token would reset the next watch, which would then miss
    * the deletions made in between.
    */
-  async write(since: string): Promise<void> {
-    if (since === this.written) return;
+  async write(since: string | undefined): Promise<void> {
+    if (since === undefined || since === this.written) return;
     const file = await openAtomicFile(this.path);
     try {
       await file.write(`${since}\n`);

@@ -3,8 +3,11 @@
  * after an undecodable change in the middle of a page. The client therefore appends a mark for each such change that it
  * has reported. A resumed watch reads the page again and omits the marked changes.
  *
+ * No token of a node covers the first page of a listing, since the node cannot tell which of its keys the watcher has.
+ * There the token has the restart mark, and a watch that resumes from it begins with a reset.
+ *
  *   since = node's token | [node's token] "." mark*
- *   mark  = digest of the key, digest of the version
+ *   mark  = digest of the key, digest of the version | `restartMark`, the padded reason of the reset
  *
  * Invariants:
  * 1. A mark hides one version of one key. It is dropped once the node's token is past that version, or a full listing
@@ -14,11 +17,21 @@
  */
 import { createHash } from 'node:crypto';
 import { RingraftError } from '../../base/index.js';
-import type { ChangePage, WatchedChange } from '../api/index.js';
+import { type ResetReason, resetReasonOf } from '../../protocol/wire/index.js';
+import type { ChangePage, WatchedChange } from './watch-call.js';
 
 /** The length of a digest in base64url characters, which is 72 bits. */
 const digestLength = 12;
 const markPattern = new RegExp(`([\\w-]{${digestLength}})([\\w-]{${digestLength}})`, 'g');
+
+/** It has the form of a key's digest, so that release 0.3 accepts the token. */
+const restartMark = 'restart'.padEnd(digestLength, '-');
+/** The start of an ordered bucket. A node assumes that a watcher at this revision has no key. */
+const revisionZero = '0';
+
+export type Reset = { readonly reason?: ResetReason };
+
+const resetFor = (reason: ResetReason | undefined): Reset => (reason === undefined ? {} : { reason });
 
 function digestOf(parts: readonly (Buffer | string)[]): string {
   const hash = createHash('sha256');
@@ -38,26 +51,27 @@ export class WatchPosition {
   private readonly marksInPage = new Set<string>();
   private isCaughtUp = false;
   /** Whether all keys are being listed again. */
-  private isListing: boolean;
-  /**
-   * Whether the earlier watch stopped in its first page, before it had a node's token. The nodes therefore cannot
-   * report which of the keys that it yielded were deleted since.
-   */
-  readonly isRestart: boolean;
+  private isListing = false;
+  /** Set while the token has the restart mark. */
+  private restart: Reset | undefined;
+  private hasBegun = false;
+  /** The reset that the watcher must get before the changes of the current page. */
+  reset: Reset | undefined;
 
   /** Throws BAD_REQUEST for malformed marks. The node checks its own token. */
   constructor(since: string | undefined) {
     const dot = since?.indexOf('.') ?? -1;
-    this.isRestart = dot === 0;
-    this.isListing = this.isRestart;
     this.token = since;
     if (since === undefined || dot < 0) return;
     const marks = since.slice(dot + 1);
     if (marks === '' || marks.replace(markPattern, '') !== '') {
       throw new RingraftError('BAD_REQUEST', '"since" is no token of a watch', { fields: { option: 'since' } });
     }
-    this.token = this.isRestart ? undefined : since.slice(0, dot);
+    this.token = dot === 0 ? undefined : since.slice(0, dot);
     for (const [, key = '', version = ''] of marks.matchAll(markPattern)) this.marks.set(key, version);
+    const reason = resetReasonOf(this.marks.get(restartMark)?.replaceAll('-', ''));
+    this.isListing = this.marks.delete(restartMark) || dot === 0;
+    if (this.isListing) this.restart = resetFor(reason);
   }
 
   /** The node's token before the current page. */
@@ -66,13 +80,23 @@ export class WatchPosition {
   }
 
   get since(): string | undefined {
-    if (this.marks.size === 0 || (this.isCaughtUp && this.marksInPage.size === 0)) return this.token;
-    return `${this.token ?? ''}.${[...this.marks].flat().join('')}`;
+    const { token, marks, restart } = this;
+    if (restart === undefined && (marks.size === 0 || (this.isCaughtUp && this.marksInPage.size === 0))) return token;
+    const last = restart === undefined ? '' : restartMark + (restart.reason ?? '').padEnd(digestLength, '-');
+    return `${token ?? ''}.${[...marks].flat().join('')}${last}`;
   }
 
   /** Begins a page. Returns its changes without those that were reported before. */
-  enter({ changes, isReset }: ChangePage): readonly WatchedChange[] {
-    this.isListing ||= isReset;
+  enter({ changes, isReset, resetReason }: ChangePage): readonly WatchedChange[] {
+    if (isReset) {
+      // The old token may be valid at another node, which would not list the discarded keys again.
+      this.token = undefined;
+      this.restart = resetFor(resetReason);
+      this.isListing = true;
+    }
+    this.reset = isReset || !this.hasBegun ? this.restart : undefined;
+    this.hasBegun = true;
+    if (changes.length > 0 && (this.token === undefined || this.token === revisionZero)) this.restart ??= {};
     if (this.marks.size === 0) return changes;
     const keyed = changes.map((change) => ({ change, key: digestOf([change.key]) }));
     // A page of an ordered bucket can have several versions of a key. Those before the marked one were reported too.
@@ -95,7 +119,10 @@ export class WatchPosition {
   }
 
   /** Advances past the current page. */
-  leave({ since, isCaughtUp }: ChangePage): void {
+  leave({ since, isCaughtUp, lacksLeader, changes }: ChangePage): void {
+    // The node could not begin the listing, so the first page is still to come.
+    if (this.restart !== undefined && lacksLeader === true && changes.length === 0) return;
+    this.restart = undefined;
     this.token = since;
     this.isCaughtUp = isCaughtUp;
     for (const key of this.marksInPage) this.marks.delete(key);

@@ -16,7 +16,7 @@ import { fetchMap } from './manager-requests.js';
  * contains the change.
  */
 export async function runBucketCommand(
-  client: RingraftClient,
+  client: Pick<RingraftClient, 'manage'>,
   request: BucketCommand,
   timeoutMs: number,
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {

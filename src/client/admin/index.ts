@@ -21,6 +21,7 @@ export {
   type EqualValues,
   equalValuesWords,
   findEqual,
+  type IndexClient,
   isAllUnique,
   type UniqueIndexCommand,
 } from './unique-index.js';

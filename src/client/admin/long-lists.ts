@@ -34,7 +34,12 @@ export class LongLists {
   }
 
   /** Reads the keys with a high count, and returns at most `maxNamed` whose lists are too long for the index. */
-  async find(client: RingraftClient, name: string, index: string, maxNamed: number): Promise<readonly string[]> {
+  async find(
+    client: Pick<RingraftClient, 'bucketNamed' | 'get'>,
+    name: string,
+    index: string,
+    maxNamed: number,
+  ): Promise<readonly string[]> {
     const found: string[] = [];
     if (this.suspects.size === 0) return found;
     const { indexes = [] } = await client.bucketNamed(name);

@@ -12,7 +12,7 @@ export async function fetchView(client: RingraftClient, timeoutMs: number): Prom
   throw unexpected();
 }
 
-export async function fetchMap(client: RingraftClient, timeoutMs: number): Promise<ClusterMap> {
+export async function fetchMap(client: Pick<RingraftClient, 'manage'>, timeoutMs: number): Promise<ClusterMap> {
   const answer = await client.manage({ op: 'map' }, timeoutMs);
   if ('map' in answer) return answer.map;
   throw unexpected();

@@ -8,6 +8,8 @@ import { LongLists } from './long-lists.js';
 import { fetchMap } from './manager-requests.js';
 import { type Waiter, waitUntil } from './waiting.js';
 
+export type IndexClient = Pick<RingraftClient, 'manage' | 'nodeStatus' | 'find' | 'get' | 'bucketNamed'>;
+
 export type UniqueIndexCommand = { readonly name: string; readonly index: string; readonly on: string };
 
 export type UniqueIndexOptions = Waiter & {
@@ -29,7 +31,7 @@ type IndexState = NonNullable<NodeStatus['indexes']>[number] | undefined;
 
 /** The index's state on each node that holds replicas; undefined if one of them does not respond. */
 async function fetchIndexStates(
-  client: RingraftClient,
+  client: IndexClient,
   { shards }: ClusterMap,
   id: number,
   timeoutMs: number,
@@ -68,7 +70,7 @@ export function equalValuesWords({ count, named, longLists }: EqualValues): stri
 }
 
 export async function findEqual(
-  client: RingraftClient,
+  client: IndexClient,
   { name, index }: Omit<UniqueIndexCommand, 'on'>,
   { maxNamed = defaultMaxNamed, onLooked }: { readonly maxNamed?: number; readonly onLooked?: () => void },
 ): Promise<EqualValues> {
@@ -102,7 +104,7 @@ export async function findEqual(
  * if there are duplicates. The index then remains as a non-unique one.
  */
 export async function createUniqueIndex(
-  client: RingraftClient,
+  client: IndexClient,
   order: UniqueIndexCommand,
   options: UniqueIndexOptions,
 ): Promise<AcceptedCommand | undefined> {
@@ -120,7 +122,7 @@ export async function createUniqueIndex(
 }
 
 async function makeUnique(
-  client: RingraftClient,
+  client: IndexClient,
   order: UniqueIndexCommand,
   id: number,
   { timeoutMs, everyMs, onProgress = () => {}, ...waiter }: UniqueIndexOptions,

@@ -1,8 +1,9 @@
 /** Tells the nodes that a request has ended, so that they free what it holds. */
 
-import { emptyBytes, isRingraftError } from '../../base/index.js';
+import { emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
-import { cancelHeader } from '../../protocol/wire/index.js';
+import { cancelHeader, cancelIdHeader } from '../../protocol/wire/index.js';
+import type { ApiCall, Outgoing } from './api-call.js';
 
 /** The last token of an inbox is random, so other clients cannot guess it. */
 export const cancelIdOf = (inbox: string): string => inbox.slice(inbox.lastIndexOf('.') + 1);
@@ -20,4 +21,52 @@ export function sendCancellation(bus: Bus, subject: string, id: string): void {
     // The subject is slightly longer than that of the request, and may exceed the limit.
     if (!isRingraftError(error)) throw error;
   }
+}
+
+/** A read for which a node holds something that the client cannot name: the slot of a count, or a new snapshot. */
+export class CancellableRead<T> implements ApiCall<T> {
+  readonly isWrite = false;
+  readonly isRepeatable = true;
+  readonly weight: number;
+  readonly timeoutFactor: number;
+  private readonly id: string;
+  private subject = '';
+  /** The attempts that were neither answered nor denied. */
+  private openAttempts = 0;
+  private isEnded = false;
+
+  constructor(
+    private readonly bus: Bus,
+    private readonly prefix: string,
+    private readonly call: ApiCall<T>,
+  ) {
+    this.weight = call.weight ?? 0;
+    this.timeoutFactor = call.timeoutFactor;
+    this.id = cancelIdOf(bus.newInbox());
+  }
+
+  message(timeoutMs: number): Outgoing {
+    if (this.isEnded) throw new RingraftError('CLOSED', 'the call has ended');
+    const message = this.call.message(timeoutMs);
+    this.subject = message.subject;
+    this.openAttempts++;
+    return { ...message, headers: { ...message.headers, [cancelIdHeader]: this.id } };
+  }
+
+  read(...response: Parameters<ApiCall<T>['read']>): T {
+    this.openAttempts--;
+    return this.call.read(...response);
+  }
+
+  tryOtherForm(): boolean {
+    this.openAttempts--;
+    return this.call.tryOtherForm();
+  }
+
+  /** Prevents further attempts, and cancels the open ones. Idempotent. */
+  readonly end = (): void => {
+    if (this.isEnded) return;
+    this.isEnded = true;
+    if (this.openAttempts > 0) sendCancellation(this.bus, cancelSubjectOf(this.prefix, this.subject), this.id);
+  };
 }

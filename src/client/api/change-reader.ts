@@ -7,7 +7,7 @@
  * 2. For each key, no change is returned that is older than one returned before.
  */
 import { mapKey } from '../../base/index.js';
-import type { KeyClient } from '../core/index.js';
+import { abortSignal, type KeyClient } from '../core/index.js';
 import { NodeChoice } from './node-choice.js';
 import type { RequestForms } from './request-forms.js';
 import { Retry, type RetryParts } from './retry.js';
@@ -150,7 +150,8 @@ export class ChangeReader {
   private async read(change: WatchedChange): Promise<WatchedChange | undefined> {
     const { key, revision, isLeased } = change;
     // A leaderless bucket has no revisions, and no consistency levels.
-    const options = revision === 0 ? {} : ({ consistency: 'linearizable', available: false } as const);
+    const level = revision === 0 ? {} : ({ consistency: 'linearizable', available: false } as const);
+    const options = { ...level, [abortSignal]: this.control.signal };
     if (change.version !== undefined) {
       // A newer value would break the order of the revisions.
       const kept = await this.parts.keys.get(this.watched.bucket, key, { ...options, revision });

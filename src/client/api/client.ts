@@ -9,6 +9,7 @@ import {
   type BatchResult,
   type CallScheduler,
   CoreClient,
+  captureBytes,
   type FindOptions,
   type FoundItem,
   type Key,
@@ -21,9 +22,7 @@ import {
   type ScanItem,
   type ScanOptions,
   type Settled,
-  scanLimit,
   scanOptions,
-  toBytes,
 } from '../core/index.js';
 import { type FindingParts, findNumber, findPages } from './finding.js';
 import { scanPages } from './pages.js';
@@ -72,33 +71,25 @@ export class RequestsClient extends CoreClient implements KeyClient {
   }
 
   scan(bucket: string, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
-    const { timeoutMs } = this.parts;
-    const { exchange } = this.transport;
-    const { snapshots } = this;
-    return scanPages(
-      { exchange, timeoutMs, snapshots, client: this, placeOf: () => this.transport.placeOf(bucket) },
-      options,
-    );
+    return scanPages({ ...this.rangeDeps(bucket), client: this }, options);
   }
 
-  private finding(bucket: string): FindingParts {
-    const { timeoutMs } = this.parts;
+  private rangeDeps(bucket: string): FindingParts {
+    const { bus, timeoutMs } = this.parts;
     const { exchange } = this.transport;
-    return { exchange, timeoutMs, placeOf: () => this.transport.placeOf(bucket) };
+    return { bus, exchange, snapshots: this.snapshots, timeoutMs, placeOf: () => this.transport.placeOf(bucket) };
   }
 
   find(bucket: string, where: Where, options: FindOptions = {}): AsyncGenerator<FoundItem> {
-    return findPages(this.finding(bucket), where, options);
+    return findPages(this.rangeDeps(bucket), where, options);
   }
 
   async findCount(bucket: string, where: Where, options: FindOptions = {}): Promise<number> {
-    const count = await findNumber(this.finding(bucket), where, options, { count: true });
-    return Math.min(count ?? 0, scanLimit(options));
+    return (await findNumber(this.rangeDeps(bucket), where, options, { count: true })) ?? 0;
   }
 
   async findRank(bucket: string, where: Where, key: Key, options: FindOptions = {}): Promise<number | undefined> {
-    const rank = await findNumber(this.finding(bucket), where, options, { rank: toBytes(key, 'key') });
-    return rank !== undefined && rank < scanLimit(options) ? rank : undefined;
+    return findNumber(this.rangeDeps(bucket), where, options, { rank: captureBytes(key, 'key') });
   }
 
   close(): Promise<void> {

@@ -26,9 +26,14 @@ export async function findCluster(
   clock: Clock,
   timeoutMs: number,
   name: string | undefined,
+  isClosed = (): boolean => false,
 ): Promise<FoundCluster> {
+  const checkOpen = (): void => {
+    if (isClosed()) throw new RingraftError('CLOSED', 'the client is closed');
+  };
   const deadlineMs = clock.nowMs() + timeoutMs;
   for (let silentServers = 0; ; ) {
+    checkOpen();
     const leftMs = deadlineMs - clock.nowMs();
     const responses = await gather(bus, clock, {
       subject,
@@ -36,6 +41,7 @@ export async function findCluster(
       parse: (message) => (message.noResponders ? null : clusterIn(message)),
       waitMsAfter: untilOthersResponded(othersMs),
     });
+    checkOpen();
     if (responses.includes(null)) silentServers++;
     const found = oneOf(responses.filter((one) => one !== null).filter(({ cluster }) => cluster === (name ?? cluster)));
     if (found !== undefined) return found;

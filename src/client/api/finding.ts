@@ -1,7 +1,7 @@
 /** Secondary index queries over the NATS API: paged results, counts and the rank of a key. */
-import { asBuffer, checkedOptions, emptyBytes, RingraftError } from '../../base/index.js';
+import { asBuffer, emptyBytes, RingraftError } from '../../base/index.js';
 import { parseWhere, type Where } from '../../protocol/indexes/index.js';
-import type { BusMessage } from '../../protocol/transport/index.js';
+import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
   answerHeaders,
   countWeight,
@@ -9,8 +9,20 @@ import {
   requestHeaders,
   scanWeight,
 } from '../../protocol/wire/index.js';
-import { type FindOptions, type FoundItem, findOptions, type Key, scanLimit, toScanItem } from '../core/index.js';
+import {
+  captureRange,
+  eagerly,
+  type FindOptions,
+  type FoundItem,
+  findOptions,
+  type Key,
+  type OpenSnapshots,
+  scanLimit,
+  signalIn,
+  toScanItem,
+} from '../core/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
+import { CancellableRead } from './cancellation.js';
 import type { Exchange } from './exchange.js';
 import { isProtobuf, protobufHeaders } from './form-call.js';
 import type { Place } from './key-call.js';
@@ -104,7 +116,9 @@ function readNumber(message: BusMessage, subject: string, bucket: string): numbe
 }
 
 export type FindingParts = {
+  readonly bus: Bus;
   readonly exchange: Exchange;
+  readonly snapshots: OpenSnapshots;
   /** The default timeout of a request. */
   readonly timeoutMs: number;
   /** Throws NOT_FOUND for an invalid bucket name. */
@@ -116,7 +130,7 @@ const denied = (error: unknown): never => {
 };
 
 function askedBy(where: Where, options: FindOptions): FindParameters {
-  const { prefix, reverse, keysOnly, after, consistency, available, everyPlace } = checkedOptions(options, findOptions);
+  const { prefix, reverse, keysOnly, after, consistency, available, everyPlace } = options;
   if (everyPlace === true)
     throw new RingraftError('BAD_REQUEST', 'everyPlace cannot be asked for on the public subjects');
   scanLimit(options);
@@ -127,9 +141,14 @@ function askedBy(where: Where, options: FindOptions): FindParameters {
   return { where: { [index]: conditions }, ...Object.fromEntries(given.filter(([, value]) => value != null)) };
 }
 
-export async function* findPages(parts: FindingParts, where: Where, options: FindOptions): AsyncGenerator<FoundItem> {
+export const findPages = (parts: FindingParts, where: Where, given: FindOptions): AsyncGenerator<FoundItem> =>
+  eagerly(() => {
+    const options = captureRange(given, findOptions);
+    return itemsOf(parts, askedBy(where, options), options);
+  });
+
+async function* itemsOf(parts: FindingParts, asked: FindParameters, options: FindOptions): AsyncGenerator<FoundItem> {
   const { exchange, timeoutMs, placeOf } = parts;
-  const asked = askedBy(where, options);
   exchange.checkOpen();
   const place = placeOf();
   let left = scanLimit(options);
@@ -137,7 +156,7 @@ export async function* findPages(parts: FindingParts, where: Where, options: Fin
   for (let forMs = options.timeoutMs ?? timeoutMs; left > 0; forMs = options.stallTimeoutMs ?? forMs) {
     const limit = Math.min(left, options.keysOnly === true ? pageKeys : pageItems);
     const apiCall = new FindCall<Page>(place, { ...asked, ...(after === undefined ? {} : { after }), limit }, readPage);
-    const { pairs, resumeAfter, level } = await exchange.ask(apiCall, forMs).catch(denied);
+    const { pairs, resumeAfter, level } = await exchange.ask(apiCall, forMs, signalIn(options)).catch(denied);
     options.onLevel?.(level);
     for (const pair of pairs) yield toScanItem(pair);
     left -= pairs.length;
@@ -147,13 +166,21 @@ export async function* findPages(parts: FindingParts, where: Where, options: Fin
   if (after !== undefined && after !== options.after) options.onMore?.(after);
 }
 
+/** Counts the matches, or those before the key `rank`, within the limit. */
 export async function findNumber(
-  { exchange, timeoutMs, placeOf }: FindingParts,
+  { bus, exchange, snapshots, timeoutMs, placeOf }: FindingParts,
   where: Where,
-  options: FindOptions,
+  given: FindOptions,
   more: Pick<FindParameters, 'count' | 'rank'>,
 ): Promise<number | undefined> {
+  const options = captureRange(given, findOptions);
   const asked = { ...askedBy(where, options), ...more };
   exchange.checkOpen();
-  return exchange.ask(new FindCall(placeOf(), asked, readNumber), options.timeoutMs ?? timeoutMs).catch(denied);
+  const place = placeOf();
+  const call = new CancellableRead(bus, place.prefix, new FindCall(place, asked, readNumber));
+  const response = exchange.ask(call, options.timeoutMs ?? timeoutMs, signalIn(options));
+  const found = await snapshots.during(response, call.end).catch(denied).finally(call.end);
+  const limit = scanLimit(options);
+  if (more.count === true) return Math.min(found ?? 0, limit);
+  return found !== undefined && found < limit ? found : undefined;
 }

@@ -247,7 +247,7 @@ export class LongPolls {
   }
 
   get isConnected(): boolean {
-    return this.bus.isConnected('client');
+    return !this.isClosed && this.bus.isConnected('client');
   }
 
   private timeoutOf({ options: { timeoutMs }, isLost }: Request, nowMs: number): number {

@@ -90,7 +90,8 @@ export class NodeChoice {
     if (this.givenUp > 1 && !this.hadChanges) {
       await pauseUnlessAborted(clock, randomBetween(random, maxRestMs / 2, maxRestMs), signal);
     }
-    const nodes = (await waiting.nodes.all()).slice(0, maxProbedNodes);
+    signal.throwIfAborted();
+    const nodes = (waiting.isClosed ? [] : await waiting.nodes.all()).slice(0, maxProbedNodes);
     signal.throwIfAborted();
     const control = new AbortController();
     const abort = (): void => control.abort(signal.reason);

@@ -1,9 +1,13 @@
 /** A paged scan over the NATS API. The next page is prefetched while the current one is consumed. */
-import { checkedOptions, isRingraftError, RingraftError } from '../../base/index.js';
+import { isRingraftError, RingraftError } from '../../base/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
 import {
+  abortedWith,
   addExpiries,
   boundsAfter,
+  captureRange,
   checkSnapshotLevel,
+  eagerly,
   type KeyClient,
   noticeTimeoutMs,
   type OpenSnapshots,
@@ -15,10 +19,12 @@ import {
   scanFilter,
   scanLimit,
   scanOptions,
+  signalIn,
   timeLeft,
   toScanItem,
   withLifetimes,
 } from '../core/index.js';
+import { CancellableRead } from './cancellation.js';
 import type { Exchange } from './exchange.js';
 import type { Place } from './key-call.js';
 import { besideOf, type Page, type PageRequest, ScanCall, SnapshotNoticeCall, withPrefixAdvice } from './scan-call.js';
@@ -28,6 +34,7 @@ const pageItems = 1000;
 const pageKeys = 5000;
 
 export type PagesParts = {
+  readonly bus: Bus;
   readonly exchange: Exchange;
   readonly snapshots: OpenSnapshots;
   /** The default timeout of a scan. */
@@ -46,19 +53,28 @@ function commonPrefix(options: ScanOptions, { gte, lt }: ScanBounds): Buffer {
   return prefix !== undefined && prefix.length > length ? prefix : gte.subarray(0, length);
 }
 
-/** Yields the items in key order. Nothing is validated or sent until the first item is requested. */
-export async function* scanPages(parts: PagesParts, options: ScanOptions): AsyncGenerator<ScanItem> {
-  checkedOptions(options, scanOptions);
+/** Yields the items in key order. Nothing is thrown or sent until the first item is requested. */
+export const scanPages = (parts: PagesParts, options: ScanOptions): AsyncGenerator<ScanItem> =>
+  eagerly(() => scan(parts, captureRange(options, scanOptions)));
+
+async function* scan(parts: PagesParts, options: ScanOptions): AsyncGenerator<ScanItem> {
   if (options.withOver === true)
     throw new RingraftError('BAD_REQUEST', 'withOver cannot be asked for on the public subjects');
   parts.exchange.checkOpen();
   const pages = new Pages(parts, options);
-  if (options.snapshot !== true) return yield* itemsOf(pages);
-  checkSnapshotLevel(options);
-  yield* parts.snapshots.read(
-    () => itemsOf(pages),
-    (notice) => pages.tell(notice),
-  );
+  const signal = signalIn(options);
+  signal?.addEventListener('abort', pages.end);
+  try {
+    if (options.snapshot !== true) return yield* itemsOf(pages);
+    checkSnapshotLevel(options);
+    yield* parts.snapshots.read(
+      () => itemsOf(pages),
+      (notice) => pages.tell(notice),
+    );
+  } finally {
+    signal?.removeEventListener('abort', pages.end);
+    pages.end();
+  }
 }
 
 async function* itemsOf(pages: Pages): AsyncGenerator<ScanItem> {
@@ -85,6 +101,9 @@ class Pages {
   private hasBegun = false;
   /** Undefined until the first page, and if that page was the last: the node has then released the snapshot. */
   private snapshotId: string | undefined;
+  /** The request that takes the snapshot. */
+  private opening: CancellableRead<Page> | undefined;
+  private readonly ended = new AbortController();
 
   constructor(
     private readonly parts: PagesParts,
@@ -108,7 +127,14 @@ class Pages {
     this.options.onLevel?.(level);
   }
 
+  /** Withdraws the request for the next page, and releases the snapshots of unanswered requests for the first. */
+  readonly end = (): void => {
+    this.opening?.end();
+    this.ended.abort('the scan has ended');
+  };
+
   async tell(notice: 'renew' | 'release'): Promise<void> {
+    if (notice === 'release') this.end();
     const { parts, place, prefix, snapshotId } = this;
     if (snapshotId === undefined) return;
     await parts.exchange.ask(new SnapshotNoticeCall(place, prefix, snapshotId, notice), noticeTimeoutMs);
@@ -135,7 +161,7 @@ class Pages {
     // This page fell back to level `one`, so later pages do not wait for a leader either.
     if (level === 'one') this.consistency = 'one';
     if (options.withExpiry === true && options.snapshot !== true && !options[withLifetimes] && pairs.length > 0) {
-      await addExpiries((asked) => this.parts.client.batch(this.place.bucket, asked), pairs);
+      await addExpiries((asked) => this.parts.client.batch(this.place.bucket, asked), pairs, options);
     }
     return page;
   }
@@ -156,13 +182,22 @@ class Pages {
       snapshot: options.snapshot === true ? (this.snapshotId ?? true) : undefined,
     };
     const forMs = this.hasBegun ? (options.stallTimeoutMs ?? timeoutMs) : timeoutMs;
-    const page = await parts.exchange
-      .ask(new ScanCall(this.place, asked), forMs ?? parts.timeoutMs)
-      .catch((error: unknown) => {
-        throw withPrefixAdvice(error);
-      });
+    const page = await this.send(asked, forMs ?? parts.timeoutMs).catch((error: unknown) => {
+      throw withPrefixAdvice(error);
+    });
     this.snapshotId ??= page.snapshotId;
     return page;
+  }
+
+  private send(asked: PageRequest, timeoutMs: number): Promise<Page> {
+    const { bus, exchange } = this.parts;
+    const { signal } = this.ended;
+    const call = new ScanCall(this.place, asked);
+    if (asked.snapshot !== true || signal.aborted) return exchange.ask(call, timeoutMs, signal);
+    this.opening?.end();
+    this.opening = new CancellableRead(bus, this.place.prefix, call);
+    // The response is awaited even after an abort, because a node of release 0.3 frees a snapshot only by its id.
+    return exchange.ask(this.opening, timeoutMs);
   }
 
   /** The next item does not fit into a scan response, so this fetches its key and then reads its value with `get`. */
@@ -172,7 +207,10 @@ class Pages {
     const pairs: Page['pairs'] = [];
     for (const listed of page.pairs) {
       const { key } = listed;
-      const found = await parts.client.get(place.bucket, key, { consistency: this.consistency ?? 'linearizable' });
+      const found = await parts.client.get(place.bucket, key, {
+        consistency: this.consistency ?? 'linearizable',
+        ...abortedWith(this.options),
+      });
       if (this.options.snapshot === true && found?.revision !== listed.revision) {
         const message = 'a value of the snapshot is too large for a page (max_payload), and its key has changed since';
         throw new RingraftError('SNAPSHOT_LOST', message);

@@ -18,8 +18,8 @@ import {
   type WatchedVersions,
 } from '../../protocol/wire/index.js';
 import type { Outgoing } from './api-call.js';
-import { isProtobuf, protobufHeaders } from './form-call.js';
 import { cancelSubjectOf } from './cancellation.js';
+import { isProtobuf, protobufHeaders } from './form-call.js';
 import { FormChoice, type RequestForms } from './request-forms.js';
 import { decodeAnswer, errorIn, errorOf, parseObject, senseless } from './responses.js';
 

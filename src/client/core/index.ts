@@ -23,6 +23,7 @@ export { Fifo } from './calls/fifo.js';
 export { CallScheduler } from './calls/scheduler.js';
 export { captureBytes, copyIfBytes } from './capture.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';
+export { ClosableClock } from './closable-clock.js';
 export {
   type Abortable,
   abortSignal,
@@ -33,7 +34,8 @@ export {
   immediateCalls,
   orderedCalls,
 } from './core-client.js';
-export { KeyCall } from './key-call.js';
+export { KeyCall, unordered } from './key-call.js';
+export { Lifetime } from './lifetime.js';
 export { type Listed, LiveList } from './live-list.js';
 export { type ManyKeys, ManyMethods } from './many-methods.js';
 export { mergingOperation, notOrdered, onlyLeaderless } from './merging.js';
@@ -56,6 +58,7 @@ export {
 export { batchOverheadBytes, fitsMessage, operationBytes } from './operation-size.js';
 export { filtering } from './option-descriptions.js';
 export { addExpiries } from './page-expiries.js';
+export { abortedWith, captureRange, eagerly, signalIn, untilAborted } from './range-arguments.js';
 export { asMerged, factsOf, isGone, levelOf, toPutResult, toScanItem } from './results.js';
 export {
   attemptTimeout,

@@ -6,6 +6,9 @@ import type { ReadOptions, WriteOptions } from './types.js';
 
 const overheadBytes = 64;
 
+/** The internal option of the calls that keep a lease alive. They wait neither for calls on their key nor for admission. */
+export const unordered = Symbol('unordered');
+
 /** Receives the result or the error. `index` is the call's position in its bulk group. */
 export type Settle<Value> = (value: Value, index: number) => void;
 
@@ -32,7 +35,7 @@ export class KeyCall extends Call {
   }
 
   get access(): KeyAccess | readonly KeyAccess[] {
-    return this;
+    return unordered in this.options ? [] : this;
   }
 
   get bytes(): number {
@@ -40,7 +43,7 @@ export class KeyCall extends Call {
   }
 
   override get isUrgent(): boolean {
-    return this.method.kind === OperationKind.RenewLease;
+    return this.method.kind === OperationKind.RenewLease || unordered in this.options;
   }
 
   override get mayBeStale(): boolean {

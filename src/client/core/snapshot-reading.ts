@@ -51,6 +51,17 @@ export class OpenSnapshots {
     }
   }
 
+  /** Calls `release` if the client closes during the work. */
+  async during<T>(work: Promise<T>, release: () => void): Promise<T> {
+    const tell: Tell = async () => release();
+    this.open.add(tell);
+    try {
+      return await work;
+    } finally {
+      this.open.delete(tell);
+    }
+  }
+
   /** Sends the releases of all open scans, for a client that is about to close. */
   releaseAll(): void {
     for (const tell of this.open) void tell('release').catch(ignoreFailure);

@@ -1,6 +1,6 @@
 /** Distributed locks, semaphores and leader elections. Each is held through a lease and a place in a queue (`Line`). */
 import { checkArgument, isRingraftError, optionKind, RingraftError, refuseOptions } from '../../base/index.js';
-import type { Key } from '../core/index.js';
+import { copyIfBytes, type Key } from '../core/index.js';
 import { KeptLease } from './kept-lease.js';
 import { type Line, type LineKind, lineOf, newPlaceId, Place } from './line.js';
 import type { LockParts } from './parts.js';
@@ -138,12 +138,16 @@ async function hold(
 ): Promise<Holding> {
   const line = lineOf(taggedName(name), kind, limit);
   const wait = new Wait(parts.clock, name, options.waitMs, options.signal);
+  parts.lifetime?.addListener(wait.abort);
   try {
     for (;;) {
-      const holding = await attempt(parts, line, options.ttlMs, wait, finish);
+      const attempted = attempt(parts, line, options.ttlMs, wait, finish);
+      parts.lifetime?.keepOpenFor(attempted);
+      const holding = await attempted;
       if (holding !== undefined) return holding;
     }
   } finally {
+    parts.lifetime?.removeListener(wait.abort);
     wait.end();
   }
 }
@@ -170,7 +174,7 @@ export async function elect<Value>(
   encode: (value: Value) => Key,
   options: HoldOptions,
 ): Promise<Elected<Value>> {
-  const encoded = encode(value);
+  const encoded = copyIfBytes(encode(value));
   const proclaim: Finish = (place) => place.publish(leaderKey(name), encoded);
   const { lease, fencing } = await hold(parts, 'election', name, 1, options, proclaim);
   return new Elected(parts, encode, name, fencing, lease);

@@ -5,8 +5,10 @@
  * 1. The client counts the TTL from when it sent the last successful renewal. The shard's leader counts from a later moment, so `signal` is
  *    aborted before the lease can expire.
  * 2. A renewal succeeds only if the required keys still exist. So `signal` is aborted within the TTL after one of them is removed.
+ * 3. A renewal waits for no other call of its client. It names the lease's revision, so it needs no order.
  */
 import { isRingraftError, messageOf, pauseUnlessAborted, RingraftError, type Timer } from '../../base/index.js';
+import { type Abortable, abortSignal, unordered } from '../core/index.js';
 import { type LeaseParts, linearizable } from './parts.js';
 import type { Wait } from './wait.js';
 
@@ -24,10 +26,10 @@ export type RequiredKey = { readonly key: string; readonly revision?: number };
 export async function checkKeys(
   { keys, bucket }: LeaseParts,
   required: readonly RequiredKey[],
-  timeout: { readonly timeoutMs?: number } = {},
+  options: Abortable & { readonly timeoutMs?: number },
 ): Promise<void> {
   const check = async ({ key, revision }: RequiredKey): Promise<void> => {
-    const found = await keys.exists(bucket, key, { ...linearizable, ...timeout });
+    const found = await keys.exists(bucket, key, { ...linearizable, ...options });
     if (found !== undefined && found.revision === (revision ?? found.revision)) return;
     throw new RingraftError('LEASE_OVER', `the key ${key} was ${found === undefined ? 'removed' : 'overwritten'}`);
   };
@@ -53,13 +55,23 @@ export class KeptLease {
     sentMs: number,
   ) {
     this.count(sentMs);
+    parts.lifetime?.addListener(this.onClose);
   }
+
+  /** The lease is not revoked, because its holder may need the rest of the TTL to stop its work. */
+  private readonly onClose = (error: RingraftError): void => this.lose(error);
 
   /** @internal */
   static async grant(parts: LeaseParts, name: string, ttlMs: number): Promise<KeptLease> {
     const sentMs = parts.clock.nowMs();
-    const { revision } = await parts.keys.grant(parts.bucket, name, ttlMs);
-    return new KeptLease(parts, name, ttlMs, revision, sentMs);
+    const granted = parts.keys.grant(parts.bucket, name, ttlMs).then(async ({ revision }) => {
+      const lease = new KeptLease(parts, name, ttlMs, revision, sentMs);
+      if (parts.lifetime?.isClosed !== true) return lease;
+      await lease.release().catch(() => {});
+      throw new RingraftError('CLOSED', 'the client was closed', { happened: 'unknown' });
+    });
+    parts.lifetime?.keepOpenFor(granted);
+    return granted;
   }
 
   /**
@@ -75,8 +87,25 @@ export class KeptLease {
   ): Promise<KeptLease> {
     const { clock, keys, bucket } = parts;
     const sentMs = clock.nowMs();
-    const { revision } = await wait.retry(() => keys.grant(bucket, name, ttlMs, { requestId }));
-    return new KeptLease(parts, name, ttlMs, revision, sentMs);
+    const options = { requestId, [abortSignal]: wait.signal };
+    let mayExist = Promise.resolve(false);
+    const grant = () => {
+      const earlier = mayExist;
+      const granted = keys.grant(bucket, name, ttlMs, options);
+      mayExist = granted.then(
+        () => true,
+        (error: unknown) => (isRingraftError(error) && error.happened === 'unknown') || earlier,
+      );
+      return granted;
+    };
+    try {
+      return new KeptLease(parts, name, ttlMs, (await wait.retry(grant)).revision, sentMs);
+    } catch (error) {
+      // No other client uses the name, so the revocation needs no revision. If it fails, the lease expires.
+      const revoked = mayExist.then((may) => (may ? keys.revoke(bucket, name) : undefined)).catch(() => {});
+      parts.lifetime?.keepOpenFor(revoked);
+      throw error;
+    }
   }
 
   /** Aborted when the lease may have expired, but not by `release`. The reason is an error that says why. */
@@ -104,7 +133,7 @@ export class KeptLease {
       while (!signal.aborted) {
         await pauseUnlessAborted(this.parts.clock, watchDelayMs, signal);
         await untilChanged(signal);
-        await checkKeys(this.parts, this.required).catch((error: unknown) => this.onFailure(error));
+        await this.confirmKeys({ [abortSignal]: signal }).catch((error: unknown) => this.onFailure(error));
       }
     };
     // If the watch fails, the next renewal still detects a removed key.
@@ -133,9 +162,10 @@ export class KeptLease {
     const { clock, keys, bucket } = this.parts;
     const sentMs = clock.nowMs();
     const timeoutMs = Math.max(1, Math.ceil(Math.min(this.ttlMs * renewalFraction, this.untilMs - sentMs)));
+    const options = { timeoutMs, [unordered]: true, [abortSignal]: this.running.signal };
     try {
-      const renewed = keys.renew(bucket, this.name, { ifRevision: this.revision, timeoutMs });
-      await Promise.all([renewed, this.confirmKeys(timeoutMs)]);
+      const renewed = keys.renew(bucket, this.name, { ifRevision: this.revision, ...options });
+      await Promise.all([renewed, this.confirmKeys(options)]);
       if (this.isRunning) this.count(sentMs);
     } catch (error) {
       this.onFailure(error);
@@ -143,8 +173,8 @@ export class KeptLease {
     }
   }
 
-  private confirmKeys(timeoutMs: number): Promise<void> {
-    return checkKeys(this.parts, this.required, { timeoutMs });
+  private confirmKeys(options: Abortable): Promise<void> {
+    return checkKeys(this.parts, this.required, options);
   }
 
   /** Gives the lease up if the error is final. NOT_FOUND means that the bucket was removed. */
@@ -162,6 +192,7 @@ export class KeptLease {
 
   /** Stops the background work permanently. A renewal in flight does not restart the timers. */
   private stop(): void {
+    this.parts.lifetime?.removeListener(this.onClose);
     this.running.abort();
     this.renewal?.cancel();
     this.end?.cancel();
@@ -172,7 +203,9 @@ export class KeptLease {
     this.isReleased = true;
     this.stop();
     const { keys, bucket } = this.parts;
-    await keys.revoke(bucket, this.name, { ifRevision: this.revision });
+    const revoked = keys.revoke(bucket, this.name, { ifRevision: this.revision });
+    this.parts.lifetime?.keepOpenFor(revoked);
+    await revoked;
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -17,7 +17,7 @@
  * 4. A waiter watches its predecessor only. The first waiter of a semaphore watches the holders.
  */
 import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
-import type { Key, ScanItem, ScanOptions } from '../core/index.js';
+import { type Key, type ScanItem, type ScanOptions, untilAborted } from '../core/index.js';
 import { checkKeys, type KeptLease, type RequiredKey } from './kept-lease.js';
 import { type KnownKeys, oneKey, untilChanged } from './key-changes.js';
 import { type LockParts, linearizable } from './parts.js';
@@ -84,6 +84,8 @@ export class Place {
   private entry: string;
   private entryRevision = 0;
   private writes = 0;
+  /** The options that withdraw a call when `signal` is aborted. */
+  private readonly abortable: object;
 
   constructor(
     private readonly parts: LockParts,
@@ -95,6 +97,7 @@ export class Place {
     private readonly signal: AbortSignal,
   ) {
     this.entry = this.entryAt(lease.revision);
+    this.abortable = untilAborted(signal);
   }
 
   /**
@@ -123,7 +126,8 @@ export class Place {
    * holder releases them or the lease expires, which gives the holder time to stop its work.
    */
   private async leaveIfRemoved(revision: number): Promise<void> {
-    const { keys, bucket } = this.parts;
+    const { keys, bucket, lifetime } = this.parts;
+    if (lifetime?.isClosed === true) return;
     const found = await keys.exists(bucket, this.lease.name, linearizable);
     if (found?.revision === revision) return;
     await keys.delete(bucket, this.entry, { purge: true });
@@ -142,7 +146,7 @@ export class Place {
   /** Checks that the keys exist, now and with every renewal. */
   private require(keys: readonly RequiredKey[]): Promise<void> {
     this.lease.require(keys);
-    return this.retry(() => checkKeys(this.parts, keys));
+    return this.retry(() => checkKeys(this.parts, keys, this.abortable));
   }
 
   /** Writes a key that is attached to the lease, exactly once. Resolves with its revision. */
@@ -150,7 +154,7 @@ export class Place {
     const { keys, bucket } = this.parts;
     const { name: lease, revision: leaseRevision } = this.lease;
     const condition = ifRevision === undefined ? {} : { ifRevision };
-    const options = { lease, leaseRevision, requestId: `${this.id}-${++this.writes}`, ...condition };
+    const options = { lease, leaseRevision, requestId: `${this.id}-${++this.writes}`, ...condition, ...this.abortable };
     try {
       return (await this.retry(() => keys.put(bucket, key, value, options))).revision;
     } catch (error) {
@@ -170,7 +174,7 @@ export class Place {
     const { keys, bucket } = this.parts;
     return this.retry(async () => {
       const items: ScanItem[] = [];
-      const asked = { prefix: Buffer.from(prefix), ...linearizable, ...options };
+      const asked = { prefix: Buffer.from(prefix), ...linearizable, ...options, ...this.abortable };
       for await (const item of keys.scan(bucket, asked)) items.push(item);
       return items;
     });
@@ -198,7 +202,7 @@ export class Place {
     this.entry = this.entryAt(number);
     this.entryRevision = await this.put(this.entry, waitingValue);
     // A bucket with history would keep the versions of a key that is only deleted.
-    await this.retry(() => keys.delete(bucket, provisional, { purge: true }));
+    await this.retry(() => keys.delete(bucket, provisional, { purge: true, ...this.abortable }));
   }
 
   private async untilFirst(): Promise<void> {
@@ -220,7 +224,7 @@ export class Place {
   private async confirmLease(): Promise<void> {
     const { keys, bucket } = this.parts;
     const { name, revision: ifRevision } = this.lease;
-    await this.retry(() => keys.renew(bucket, name, { ifRevision }));
+    await this.retry(() => keys.renew(bucket, name, { ifRevision, ...this.abortable }));
   }
 
   /**

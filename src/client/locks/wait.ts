@@ -54,6 +54,9 @@ export class Wait {
     this.control.abort(new RingraftError('CLOSED', 'the caller gave up: the signal was aborted', { cause }));
   };
 
+  /** Ends the wait with this error. */
+  readonly abort = (error: RingraftError): void => this.control.abort(error);
+
   /** Aborted with TIMEOUT at the deadline, and with CLOSED when the caller gives up. */
   get signal(): AbortSignal {
     return this.control.signal;

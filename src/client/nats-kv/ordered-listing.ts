@@ -12,7 +12,7 @@ async function* pagesOf(
   signal: AbortSignal,
 ): AsyncGenerator<Required<Pick<Page, 'sequence'>> & Page> {
   for (let since: string | undefined, failures = 0; ; ) {
-    const page: Page | undefined = await resultUnlessAborted(openingPage(requests, since), signal);
+    const page: Page | undefined = await resultUnlessAborted(openingPage(requests, since, false, signal), signal);
     if (page === undefined) return;
     const { sequence, noLeader, reset, caughtUp } = page;
     if (noLeader === true) {

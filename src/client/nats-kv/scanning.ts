@@ -35,5 +35,5 @@ export async function* keysOf(ask: SendRequest, filter: KeyFilter, signal: Abort
     if (answer === undefined) return;
     page = JSON.parse(textOf(answer.data)) as Page;
     for (const item of page.items) if (item.key !== undefined && matches(item.key)) yield item.key;
-  } while (page.more);
+  } while (page.more && !signal.aborted);
 }

@@ -62,8 +62,10 @@ export class WatchRequests {
   }
 
   /** `isUpdatesOnly` skips the existing keys when there is no token. A node of release 0.2 sends them anyway. */
-  async pageAfter(since: string | undefined, isUpdatesOnly = false): Promise<Page> {
+  async pageAfter(since: string | undefined, isUpdatesOnly: boolean, signal: AbortSignal): Promise<Page> {
+    signal.throwIfAborted();
     if (this.hasFailed) this.nodes = this.withAny(this.mayName ? [await this.liveNode()] : []);
+    signal.throwIfAborted();
     this.hasFailed = true;
     const timeoutMs = this.isCaughtUp ? waitMs : readMs;
     this.isCaughtUp = false;

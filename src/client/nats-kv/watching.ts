@@ -8,8 +8,7 @@
  * 2. If the nodes no longer know which keys were deleted (`reset`), the program still gets the deletions, or an error
  *    that tells it to watch again.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { resultUnlessAborted } from '../../base/index.js';
+import { pauseUnlessAborted, resultUnlessAborted, systemClock } from '../../base/index.js';
 import type { KeyFilter } from '../../protocol/wire/index.js';
 import { bytesOf, type Change, isRetained, operationOf } from './changes.js';
 import type { Stored } from './entries.js';
@@ -73,11 +72,11 @@ class KnownKeys {
 async function nextPage(requests: WatchRequests, since: string, signal: AbortSignal): Promise<Page | undefined> {
   for (let failures = 0; !signal.aborted; failures++) {
     try {
-      return await resultUnlessAborted(requests.pageAfter(since), signal);
+      return await resultUnlessAborted(requests.pageAfter(since, false, signal), signal);
     } catch (error) {
       if (isClosed(error)) return undefined;
       if (isFinal(error)) throw error;
-      if (failures > 0) await resultUnlessAborted(sleep(retryMs), signal);
+      if (failures > 0) await pauseUnlessAborted(systemClock, retryMs, signal);
     }
   }
   return undefined;
@@ -103,14 +102,16 @@ export async function openingPage(
   requests: WatchRequests,
   since: string | undefined,
   isUpdatesOnly = false,
+  signal = new AbortController().signal,
 ): Promise<Page> {
   for (let failures = 0; ; failures++) {
     try {
-      return await requests.pageAfter(since, isUpdatesOnly);
+      return await requests.pageAfter(since, isUpdatesOnly, signal);
     } catch (error) {
+      signal.throwIfAborted();
       if (isClosed(error) || isFinal(error) || failures >= (isStoreError(error, 'BUSY') ? maxBusyRetries : 1))
         throw error;
-      if (failures > 0) await sleep(retryMs);
+      if (failures > 0) await pauseUnlessAborted(systemClock, retryMs, signal);
     }
   }
 }

@@ -1,13 +1,5 @@
 /** Secondary index queries (`find`, `findCount`, `findRank`): scans over all shards in index order. */
-import {
-  asBuffer,
-  checkedOptions,
-  emptyBytes,
-  isRingraftError,
-  keyAfter,
-  RingraftError,
-  storedKeyIn,
-} from '../../base/index.js';
+import { asBuffer, emptyBytes, isRingraftError, keyAfter, RingraftError, storedKeyIn } from '../../base/index.js';
 import {
   entriesOf,
   type IndexSelection,
@@ -17,12 +9,21 @@ import {
   parseWhere,
   placesIn,
   placesOfEntry,
-  type Where,
 } from '../../protocol/indexes/index.js';
 import type { BucketIndex, IndexQuery, MapBucket, ScanPair } from '../../protocol/wire/index.js';
 import type { FindOptions, FoundItem, Key, ReadOptions, RingraftClient } from '../core/index.js';
-import { findOptions, isGone, scanLimit, toBytes, toScanItem } from '../core/index.js';
-import { type BucketNames } from './bucket-names.js';
+import {
+  abortedWith,
+  captureRange,
+  copyIfBytes,
+  eagerly,
+  findOptions,
+  isGone,
+  scanLimit,
+  toBytes,
+  toScanItem,
+} from '../core/index.js';
+import type { BucketNames } from './bucket-names.js';
 import type { BucketScans } from './bucket-scans.js';
 
 export type BucketFindsParts = {
@@ -49,12 +50,11 @@ const toFoundItem = (pair: ScanPair): FoundItem => ({
 export class BucketFinds {
   constructor(private readonly parts: BucketFindsParts) {}
 
-  readonly find: RingraftClient['find'] = (name, where, options = {}) => this.items(name, where, options);
+  readonly find: RingraftClient['find'] = (name, where, options = {}) =>
+    eagerly(() => this.items(name, captureRange(options, findOptions), parseWhere(where)));
 
-  private async *items(name: string, where: Where, callOptions: FindOptions): AsyncGenerator<FoundItem> {
-    const options = checkedOptions(callOptions, findOptions);
+  private async *items(name: string, options: FindOptions, asked: IndexSelection): AsyncGenerator<FoundItem> {
     this.parts.checkOpen();
-    const asked = parseWhere(where);
     const limit = scanLimit(options);
     if (limit === 0) return;
     let found = await this.indexOf(name, asked);
@@ -79,7 +79,7 @@ export class BucketFinds {
   }
 
   readonly findCount: RingraftClient['findCount'] = async (name, where, callOptions = {}) => {
-    const options = checkedOptions(callOptions, findOptions);
+    const options = captureRange(callOptions, findOptions);
     this.parts.checkOpen();
     const asked = parseWhere(where);
     const limit = scanLimit(options);
@@ -92,8 +92,9 @@ export class BucketFinds {
   };
 
   /** The number of results before the key; undefined if the key is not among the results. */
-  readonly findRank: RingraftClient['findRank'] = async (name, where, key, callOptions = {}) => {
-    const options = checkedOptions(callOptions, findOptions);
+  readonly findRank: RingraftClient['findRank'] = async (name, where, givenKey, callOptions = {}) => {
+    const key = copyIfBytes(givenKey);
+    const options = captureRange(callOptions, findOptions);
     this.parts.checkOpen();
     const asked = parseWhere(where);
     const found = await this.indexOf(name, asked);
@@ -115,7 +116,8 @@ export class BucketFinds {
     const prefix = asBuffer(options.prefix ?? emptyBytes);
     if (places === undefined || !bytes.subarray(0, prefix.length).equals(prefix)) return undefined;
     const { timeoutMs, consistency, available } = options;
-    const stored = await this.parts.get(found.bucket.name, bytes, { timeoutMs, consistency, available } as ReadOptions);
+    const read = { timeoutMs, consistency, available, ...abortedWith(options) } as ReadOptions;
+    const stored = await this.parts.get(found.bucket.name, bytes, read);
     if (stored === undefined) return undefined;
     const storedKey = storedKeyIn(found.bucket, bytes);
     const [entries = []] = entriesOf([parseSource(found.index.on)], storedKey, stored.value);

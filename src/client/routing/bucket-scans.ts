@@ -25,7 +25,9 @@ import type { RingRange, RingraftClient, ScanItem, ScanOptions } from '../core/i
 import {
   addExpiries,
   boundsIn,
+  captureRange,
   checkSnapshotLevel,
+  eagerly,
   inBulk,
   inSnapshot,
   isGone,
@@ -42,7 +44,7 @@ import {
   toScanItem,
   withSizes,
 } from '../core/index.js';
-import { type BucketNames } from './bucket-names.js';
+import type { BucketNames } from './bucket-names.js';
 import { type LevelWait, lacksLevel as lacksFeature } from './feature-gates.js';
 import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
@@ -84,8 +86,11 @@ const lacksLevel = ({ merging }: MapBucket, { consistency }: ScanOptions): boole
 export class BucketScans {
   constructor(private readonly parts: BucketScansParts) {}
 
-  async *scan(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
-    checkedOptions(options, scanOptions);
+  scan(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
+    return eagerly(() => this.items(bucket, captureRange(options, scanOptions)));
+  }
+
+  private async *items(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
     const { buckets, checkOpen } = this.parts;
     checkOpen();
     const bounds = scanBounds(options);
@@ -133,8 +138,14 @@ export class BucketScans {
     yield* snapshots.open.read(() => read({ ...options, ...times, [inSnapshot]: snapshot }), snapshot.tell);
   }
 
-  async *scanReplicas(...[bucket, nodeId, ranges, options = {}]: Parameters<RingraftClient['scanReplicas']>) {
-    checkedOptions(options, replicaScanOptions);
+  scanReplicas(...[bucket, nodeId, ranges, options = {}]: Parameters<RingraftClient['scanReplicas']>) {
+    return eagerly(() => {
+      const own = ranges.map(({ arcStart, arcEnd }) => ({ arcStart, arcEnd }));
+      return this.itemsOfReplicas(bucket, nodeId, own, captureRange(options, replicaScanOptions));
+    });
+  }
+
+  private async *itemsOfReplicas(bucket: string, nodeId: string, ranges: readonly RingRange[], options: ScanOptions) {
     if (!isNodeId(nodeId)) throw new RingraftError('BAD_REQUEST', `not a node id: ${JSON.stringify(nodeId)}`);
     this.parts.checkOpen();
     const bounds = scanBounds(options);
@@ -224,7 +235,9 @@ export class BucketScans {
         onPassed: passed && query === undefined ? (key) => passed(userKeyOf(key)) : passed,
         checkHistory: () => this.parts.buckets.checkHistory(bucket),
         addExpiries:
-          options.withExpiry === true ? (pairs) => addExpiries((asked) => batch(name, asked), pairs) : undefined,
+          options.withExpiry === true
+            ? (pairs) => addExpiries((asked) => batch(name, asked), pairs, options)
+            : undefined,
         level: isOne ? ConsistencyLevel.One : ConsistencyLevel.Default,
         onWeaker: isAvailable ? () => onLevel('one') : undefined,
       },

@@ -19,7 +19,7 @@ import type {
   Transport,
   WriteOptions,
 } from '../core/index.js';
-import { checkedTimeoutMs, defaultTimeoutMs } from '../core/index.js';
+import { type ClosableClock, checkedTimeoutMs, defaultTimeoutMs } from '../core/index.js';
 import { AdministeredClient } from './administered-client.js';
 import { Administration } from './administration.js';
 import { BucketFinds } from './bucket-finds.js';
@@ -28,7 +28,6 @@ import { BucketScans } from './bucket-scans.js';
 import { BulkOperations } from './bulk-operations.js';
 import { CallOrdering } from './call-order.js';
 import { newClientId } from './client-id.js';
-import type { ClosableClock } from './closable-clock.js';
 import { copyCalls } from './copy-calls.js';
 import { LevelWait } from './feature-gates.js';
 import { KeyBatch } from './key-batch.js';

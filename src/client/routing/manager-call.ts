@@ -10,6 +10,7 @@
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import { type Inbox, isNoResponders } from '../../protocol/transport/index.js';
 import { type ManagerAnswer, type ManagerRequest, managerSubject, takesOrderId } from '../../protocol/wire/index.js';
+import { abortedError, signalIn } from '../core/index.js';
 import { parseAnswer } from './map-source.js';
 
 /** Time without a response after which the request is repeated. */
@@ -37,6 +38,8 @@ const isAboutOrderId = ({ code, message }: RingraftError): boolean =>
   code === 'BAD_REQUEST' && message.endsWith('takes no field "orderId"');
 
 export class ManagerCall {
+  private readonly request: ManagerRequest;
+  private readonly signal: AbortSignal | undefined;
   private orderId: string | undefined;
   private readonly outcomes: Outcome[] = [];
   private onOutcome: () => void = () => {};
@@ -50,8 +53,11 @@ export class ManagerCall {
 
   constructor(
     private readonly parts: ManagerCallParts,
-    private readonly request: ManagerRequest,
+    request: ManagerRequest,
   ) {
+    // Every attempt encodes the request again, and the caller may have changed it by then.
+    this.request = JSON.parse(JSON.stringify({ ...request }));
+    this.signal = signalIn(request);
     this.orderId = takesOrderId(request.op) ? parts.newOrderId() : undefined;
   }
 
@@ -66,6 +72,7 @@ export class ManagerCall {
         this.noteError(outcome.error, outcome.hadOrderId);
         continue;
       }
+      if (this.signal?.aborted) throw this.asOutcome(abortedError(this.signal, 'no'));
       const nowMs = clock.nowMs();
       const isDue = nowMs >= Math.min(this.dueMs, deadlineMs);
       if (this.refusal !== undefined && (isDue || this.open === 0)) throw this.asOutcome(this.refusal);
@@ -114,6 +121,7 @@ export class ManagerCall {
     }
     const isUncertain = error.happened === 'unknown' || error.code === 'TIMEOUT';
     this.isUncertain ||= isUncertain;
+    if (error.code === 'CLOSED') throw this.asOutcome(error);
     if (isUncertain || isWithoutManager(error)) this.dueMs = Math.min(this.dueMs, nowMs + pauseMs);
     else if (isQuestion(this.request)) throw error;
     else {

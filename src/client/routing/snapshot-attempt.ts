@@ -15,6 +15,7 @@ import {
   type ScanSnapshotStep,
   snapshotIdOf,
 } from '../../protocol/wire/index.js';
+import { outOfTime } from '../core/index.js';
 
 const ringEnd = 2 ** 32;
 /** The timeout of each step. A node resumes its writes sooner by itself. */
@@ -57,8 +58,10 @@ export class SnapshotAttempt {
 
   /** Resolves with the snapshot's id. */
   async run(): Promise<string> {
+    this.checkWanted();
     try {
       const led = await this.prepare();
+      this.checkWanted();
       const leaders = [...new Set(led.map(({ nodeId }) => nodeId))].sort();
       this.releaseAllBut(leaders);
       return await this.resume(leaders, await Promise.all(leaders.map((nodeId) => this.hold(nodeId, led))));
@@ -68,13 +71,18 @@ export class SnapshotAttempt {
     }
   }
 
+  /** Throws once the caller has given up. */
+  private checkWanted(): void {
+    if (this.parts.leftMs() <= 0) throw outOfTime();
+  }
+
   private ask(nodeId: string, step: ScanSnapshotStep, snapshot = this.parts.random): Promise<ScanSnapshotAnswer> {
     const { ask, bucketId, leftMs } = this.parts;
     const timeoutMs = Math.ceil(Math.max(1, Math.min(stepTimeoutMs, leftMs())));
     return ask(nodeId, { op: 'scanSnapshot', snapshot, bucket: bucketId, ...step }, timeoutMs);
   }
 
-  private releaseAllBut(kept: readonly string[]): void {
+  releaseAllBut(kept: readonly string[]): void {
     for (const nodeId of this.involved) {
       if (kept.includes(nodeId)) continue;
       this.involved.delete(nodeId);
@@ -120,6 +128,7 @@ export class SnapshotAttempt {
 
   /** `captures` are in the order of `leaders`. */
   private async resume(leaders: readonly string[], captures: readonly CapturedShards[]): Promise<string> {
+    this.checkWanted();
     const { position, random } = this.parts;
     if (firstGap(captures.flatMap(({ shards }) => shards)) !== undefined) {
       throw new RingraftError('BUSY', 'a shard is being split');

@@ -87,7 +87,8 @@ export class Snapshots {
       buckets.checkHistory(bucket);
       const parts = { ask, map: routes.map, bucketId: bucket.id, position, leftMs };
       try {
-        const id = await new SnapshotAttempt({ ...parts, random: randomId(random).toString('hex') }).run();
+        const attempt = new SnapshotAttempt({ ...parts, random: randomId(random).toString('hex') });
+        const id = await this.open.during(attempt.run(), () => attempt.releaseAllBut([]));
         return this.snapshotOf(bucket, id, nodesOfSnapshot(id) as readonly NodeId[]);
       } catch (error) {
         if (!isRingraftError(error) || !error.mayRetry) throw error;

@@ -19,19 +19,35 @@ export function unlessAborted<T>(
   });
 }
 
-export async function* listUnlessAborted<T>(
+export async function* listUnlessAborted<T, Item>(
   list: AsyncIterable<T>,
   signal: AbortSignal | undefined,
-): AsyncGenerator<T> {
+  convert: (item: T) => Item,
+): AsyncGenerator<Item> {
   const items = list[Symbol.asyncIterator]();
+  // Do not wait for the iterator's pending request, and ignore its errors.
+  const end = (): void => void items.return?.().catch(() => {});
+  let onAbort = (): void => {};
+  // After an abort the caller may never ask for another item.
+  const abort = (): void => {
+    onAbort();
+    end();
+  };
+  const nextUnlessAborted = (given: AbortSignal): Promise<IteratorResult<T>> =>
+    new Promise((resolve, reject) => {
+      onAbort = () => reject(abortedError(given, 'no'));
+      if (given.aborted) onAbort();
+      else items.next().then(resolve, reject);
+    });
+  signal?.addEventListener('abort', abort, { once: true });
   try {
     for (;;) {
-      const next = await unlessAborted(signal, 'no', () => items.next());
+      const next = await (signal === undefined ? items.next() : nextUnlessAborted(signal));
       if (next.done === true) return;
-      yield next.value;
+      yield convert(next.value);
     }
   } finally {
-    // Do not wait for the iterator's pending request, and ignore its errors.
-    items.return?.().catch(() => {});
+    signal?.removeEventListener('abort', abort);
+    end();
   }
 }

@@ -1,6 +1,7 @@
 /** The SDK's admin API (`store.admin`): buckets, indexes and the cluster. */
 import {
   anObject,
+  type Clock,
   checkedOptions,
   type ExactOptionsOf,
   ignoredBy,
@@ -11,18 +12,18 @@ import {
   orNull,
   RingraftError,
   refuseOptions,
-  systemClock,
 } from '../../base/index.js';
 import {
   createBucketIfMissing,
   createUniqueIndex,
   fetchBuckets,
+  type IndexClient,
   type RequestedBucketSettings,
   runBucketCommand,
   type ShownBucket,
   shownBucket,
 } from '../admin/index.js';
-import type { RingraftClient } from '../core/index.js';
+import { type RingraftClient, untilAborted } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import { duration, millisecondsOf } from './options.js';
 
@@ -157,6 +158,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   constructor(
     private readonly client: RingraftClient,
     private readonly timeoutMs: number,
+    private readonly clock: Clock,
   ) {
     this.map = client.map.bind(client);
     this.nodeStatus = client.nodeStatus.bind(client);
@@ -200,15 +202,16 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
    * it. With another `on` it rejects with CONFLICT.
    */
   async createIndex(bucket: string, name: string, on: string, options: IndexOptions = {}): Promise<void> {
-    const { client, timeoutMs } = this;
+    const { timeoutMs } = this;
     const order = { name: bucket, index: name, on };
     const { unique = false, signal = new AbortController().signal } = checkedOptions(
       options,
       knownAdministration.index,
     );
+    const client = abortableClient(this.client, signal);
     const create = (): Promise<unknown> =>
       unique
-        ? createUniqueIndex(client, order, { clock: systemClock, signal, timeoutMs })
+        ? createUniqueIndex(client, order, { clock: this.clock, signal, timeoutMs })
         : runBucketCommand(client, { op: 'createIndex', ...order }, timeoutMs);
     await unlessAborted(signal, 'unknown', create).finally(() => signal.throwIfAborted());
   }
@@ -228,6 +231,18 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   }
 }
 
+/** The calls that create an index. None sends a request after the signal is aborted. */
+function abortableClient(client: RingraftClient, signal: AbortSignal): IndexClient {
+  const hooks: object = untilAborted(signal);
+  return {
+    manage: (request, timeoutMs) => client.manage({ ...request, ...hooks }, timeoutMs),
+    find: (bucket, where, options) => client.find(bucket, where, { ...options, ...hooks }),
+    get: (bucket, key, options) => client.get(bucket, key, { ...options, ...hooks }),
+    nodeStatus: (...given) => unlessAborted(signal, 'no', () => client.nodeStatus(...given)),
+    bucketNamed: (name) => unlessAborted(signal, 'no', () => client.bucketNamed(name)),
+  };
+}
+
 /** Converts the SDK's settings into those of an admin command. Throws BAD_REQUEST. */
 export function requested(
   name: string,
@@ -238,7 +253,8 @@ export function requested(
     const message = `the setting name is ${JSON.stringify(named)}, and the bucket is ${JSON.stringify(name)}: leave it out`;
     throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'name' } });
   }
-  return ttl === undefined ? settings : { ...settings, ttlMs: millisecondsOf(ttl) };
+  const own = settings.metadata ? { ...settings, metadata: { ...settings.metadata } } : settings;
+  return ttl === undefined ? own : { ...own, ttlMs: millisecondsOf(ttl) };
 }
 
 export const infoOf = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo => info;

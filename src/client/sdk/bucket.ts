@@ -1,5 +1,12 @@
 /** The SDK's `Bucket`: all key operations, with keys and values in the program's own types. */
-import { afterEffect, checkedOptions, type KnownOptions, refuseOptions, underRequestId } from '../../base/index.js';
+import {
+  afterEffect,
+  checkedOptions,
+  type KnownOptions,
+  refuseOptions,
+  systemClock,
+  underRequestId,
+} from '../../base/index.js';
 import type { Where } from '../../protocol/indexes/index.js';
 import type { Watcher } from '../api/index.js';
 import type {
@@ -17,7 +24,7 @@ import type {
   TouchResult,
   WriteOptions,
 } from '../core/index.js';
-import { checkedPair, checkList, copyIfBytes, toBytes } from '../core/index.js';
+import { checkedPair, checkList, copyIfBytes, eagerly, type Lifetime, toBytes } from '../core/index.js';
 import { type Elected, elect, type Held, KeptLease, leaderKey, lock, semaphore } from '../locks/index.js';
 import { listUnlessAborted, unlessAborted } from './aborting.js';
 import { encodedChanges } from './changes.js';
@@ -65,6 +72,7 @@ export type BucketParts<Read, Write, Key> = {
   readonly keys: KeyClient;
   readonly watcher: Watcher;
   readonly timeoutMs: number;
+  readonly lifetime?: Lifetime | undefined;
   readonly valueCodec: Codec<Read, Write>;
   readonly keyCodec: Codec<Key>;
 };
@@ -191,6 +199,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     const keyBytes = this.codecs.keyBytes(key);
     const parts: UpdateParts<Read, Write, Key> = {
       timeoutMs: this.parts.timeoutMs,
+      clock: this.parts.lifetime ?? systemClock,
       lookUp: async (read) => this.read(read, (asked) => keys.lookUp(this.name, keyBytes, asked)),
       decode: (item) => this.entryOf(key, item),
       put: async (value, write) =>
@@ -358,22 +367,24 @@ export class Bucket<Read, Write = Read, Key = string> {
    * Iterates over entries in the byte order of their keys. Each page is read at its own moment, unless `snapshot` is
    * set.
    */
-  async *scan(options: EntryListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
-    const asked = listOptionsOf(options, known.scan, this.parts.keyCodec.encode);
-    for await (const { siblings, lease: _, memberExpiries: _expiries, ...item } of listUnlessAborted(
-      this.parts.keys.scan(this.name, asked),
-      options.signal,
-    )) {
-      yield { ...item, ...this.codecs.entry(siblings === undefined ? item : { ...item, siblings }) };
-    }
+  scan(options: EntryListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
+    return eagerly(() => {
+      const asked = listOptionsOf(options, known.scan, this.parts.keyCodec.encode);
+      const items = this.parts.keys.scan(this.name, asked);
+      return listUnlessAborted(items, options.signal, ({ siblings, lease: _, memberExpiries: _expiries, ...item }) => ({
+        ...item,
+        ...this.codecs.entry(siblings === undefined ? item : { ...item, siblings }),
+      }));
+    });
   }
 
   /** Like `scan`, but yields only the keys. */
-  async *keys(options: ListOptions<Key> = {}): AsyncGenerator<Key> {
-    const asked = { ...listOptionsOf(options, known.keys, this.parts.keyCodec.encode), keysOnly: true };
-    for await (const { key } of listUnlessAborted(this.parts.keys.scan(this.name, asked), options.signal)) {
-      yield this.codecs.key(key);
-    }
+  keys(options: ListOptions<Key> = {}): AsyncGenerator<Key> {
+    return eagerly(() => {
+      const asked = { ...listOptionsOf(options, known.keys, this.parts.keyCodec.encode), keysOnly: true };
+      const items = this.parts.keys.scan(this.name, asked);
+      return listUnlessAborted(items, options.signal, ({ key }) => this.codecs.key(key));
+    });
   }
 
   async count(options: RangeOptions<Key> = {}): Promise<number> {
@@ -386,12 +397,15 @@ export class Bucket<Read, Write = Read, Key = string> {
    * its own moment. Rejects with NOT_FOUND if the bucket has no such index, and with BUSY while the index is being
    * built.
    */
-  async *find(where: Where, options: FoundListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
-    const asked = scanOptionsOf(options, known.find, this.parts.keyCodec.encode);
-    const items = this.parts.keys.find(this.name, where, asked);
-    for await (const { place: _, siblings: _siblings, ...item } of listUnlessAborted(items, options.signal)) {
-      yield { ...item, ...this.codecs.entry(item) };
-    }
+  find(where: Where, options: FoundListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
+    return eagerly(() => {
+      const asked = scanOptionsOf(options, known.find, this.parts.keyCodec.encode);
+      const items = this.parts.keys.find(this.name, where, asked);
+      return listUnlessAborted(items, options.signal, ({ place: _, siblings: _siblings, ...item }) => ({
+        ...item,
+        ...this.codecs.entry(item),
+      }));
+    });
   }
 
   /** The first entry that `find` would yield; undefined if there is none. */
@@ -437,7 +451,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   private get lockParts(): ReturnType<typeof lockPartsOf> {
-    return lockPartsOf(this.name, this.parts.keys, this.parts.watcher);
+    return lockPartsOf(this.name, this.parts.keys, this.parts.watcher, this.parts.lifetime);
   }
 
   /**

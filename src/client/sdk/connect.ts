@@ -26,7 +26,7 @@ import {
   natsLogin,
 } from '../../protocol/transport/index.js';
 import { connectRequests, findCluster, type RequestsOptions, Watcher } from '../api/index.js';
-import { defaultTimeoutMs, type KeyClient, type RingraftClient } from '../core/index.js';
+import { defaultTimeoutMs, type KeyClient, Lifetime, type RingraftClient } from '../core/index.js';
 import { connectClient } from '../direct/index.js';
 import { duration, millisecondsOf } from './options.js';
 import { Store } from './store.js';
@@ -195,15 +195,18 @@ async function readConfig(file: string): Promise<ClusterConfig> {
 }
 
 export async function storeAt(bus: Bus, target: Omit<Target, 'nats' | 'prefix'>): Promise<Store> {
-  const { timeoutMs, asked } = target;
+  const { timeoutMs } = target;
+  const lifetime = new Lifetime(systemClock);
+  const asked = { ...target.asked, clock: lifetime };
   const found = target.cluster === undefined ? await findCluster(bus, systemClock, timeoutMs, undefined) : undefined;
   const cluster = target.cluster ?? (found?.cluster as string);
-  const find = async (): Promise<string> => (found ?? (await findCluster(bus, systemClock, timeoutMs, cluster))).prefix;
+  const find = async (): Promise<string> =>
+    (found ?? (await findCluster(bus, lifetime, timeoutMs, cluster, () => lifetime.isClosed))).prefix;
   const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...asked });
-  if (client !== undefined) return storeOf(bus, { cluster, keys: client, client, timeoutMs }, find);
+  if (client !== undefined) return storeOf(bus, { cluster, keys: client, client, timeoutMs, lifetime }, find);
   const prefix = await find();
   const keys = await connectRequests(bus, { prefix, timeoutMs, ...asked });
-  return storeOf(bus, { cluster, keys, client: undefined, timeoutMs }, async () => prefix);
+  return storeOf(bus, { cluster, keys, client: undefined, timeoutMs, lifetime }, async () => prefix);
 }
 
 /** Returns undefined if NATS does not let this user reach nodes directly. */
@@ -220,6 +223,7 @@ async function directClientIfPermitted(
 }
 
 type Connected = {
+  readonly lifetime: Lifetime;
   readonly cluster: string;
   readonly keys: KeyClient;
   readonly client: RingraftClient | undefined;
@@ -229,9 +233,9 @@ type Connected = {
 /** `prefix` resolves with the first token of the public subjects, which both clients use for watches. */
 function storeOf(bus: Bus, connected: Connected, prefix: () => Promise<string>): Store {
   let closing: Promise<void> | undefined;
-  const { keys } = connected;
-  const watcher = new Watcher({ bus, clock: systemClock, random: systemRandom, prefix, keys });
-  const close = async (): Promise<void> => {
+  const { keys, lifetime } = connected;
+  const watcher = new Watcher({ bus, clock: lifetime, random: systemRandom, prefix, keys });
+  const disconnect = async (): Promise<void> => {
     watcher.close();
     await connected.keys.close();
     await bus.close();
@@ -240,8 +244,9 @@ function storeOf(bus: Bus, connected: Connected, prefix: () => Promise<string>):
     ...connected,
     watcher,
     close() {
-      closing ??= close();
-      return closing;
+      // The abort listener of a holder may call this again before the first call has returned.
+      if (!lifetime.isClosed) closing = lifetime.end(disconnect);
+      return Promise.resolve().then(() => closing);
     },
   });
 }

@@ -5,6 +5,7 @@
 import {
   afterEffect,
   Backoff,
+  type Clock,
   checkArgument,
   checkedOptions,
   isRingraftError,
@@ -14,7 +15,6 @@ import {
   optionKinds,
   pause,
   RingraftError,
-  systemClock,
   withAdviceIfDenied,
 } from '../../base/index.js';
 import { checkSameSettings, createBucketIfMissing, type RequestedBucketSettings, shownBucket } from '../admin/index.js';
@@ -49,6 +49,7 @@ export type EnsureParts = {
   readonly client: RingraftClient | undefined;
   readonly watcher: Pick<Watcher, 'describe'>;
   readonly timeoutMs: number;
+  readonly clock: Clock;
 };
 
 type Declared = {
@@ -69,23 +70,27 @@ export async function ensureBucket(
   checkArgument('the name of a bucket', name, text);
   const { indexes = [], ...settings } = checkedOptions(options, knownDeclarations.bucket);
   const declared = { name, settings: requested(name, settings), indexes: indexes.map(checkedIndex) };
-  return parts.client === undefined ? check(parts, declared) : create(parts.client, parts.timeoutMs, declared);
+  return parts.client === undefined ? check(parts, declared) : create(parts.client, parts, declared);
 }
 
 function checkedIndex(index: IndexInfo): IndexInfo {
   const checked = checkedOptions(index, knownDeclarations.index);
   checkArgument('the name of an index', checked.name, text);
   checkArgument('`on` of an index', checked.on, text);
-  return checked;
+  return { ...checked };
 }
 
-async function create(client: RingraftClient, timeoutMs: number, { name, settings, indexes }: Declared) {
+async function create(
+  client: RingraftClient,
+  { timeoutMs, clock }: EnsureParts,
+  { name, settings, indexes }: Declared,
+) {
   const ensure = () => createBucketIfMissing(client, name, settings, timeoutMs);
   const { bucket, isCreated } = await ensure();
   const info = infoOf(shownBucket(bucket));
   const missing = missingIndexes(info, indexes);
   if (missing.length === 0) return info;
-  const admin = new StoreAdministration(client, timeoutMs);
+  const admin = new StoreAdministration(client, timeoutMs, clock);
   const created = isCreated ? [`bucket ${name}`] : [];
   try {
     for (const { name: index, on, unique } of missing) {
@@ -99,10 +104,10 @@ async function create(client: RingraftClient, timeoutMs: number, { name, setting
 }
 
 /** Like the other calls of a store, it retries until the timeout while no node can respond. */
-async function check({ watcher, timeoutMs }: EnsureParts, declared: Declared): Promise<BucketInfo> {
-  const deadlineMs = systemClock.nowMs() + timeoutMs;
+async function check({ watcher, timeoutMs, clock }: EnsureParts, declared: Declared): Promise<BucketInfo> {
+  const deadlineMs = clock.nowMs() + timeoutMs;
   const late = new AbortController();
-  const timer = systemClock.after(timeoutMs, () => {
+  const timer = clock.after(timeoutMs, () => {
     late.abort(new RingraftError('TIMEOUT', `no node has described bucket ${declared.name}`));
   });
   try {
@@ -114,9 +119,9 @@ async function check({ watcher, timeoutMs }: EnsureParts, declared: Declared): P
         return compared(bucket, declared);
       } catch (error) {
         const mayPass = isDescribed ? ++looks < maxLooks : isRingraftError(error) && error.mayRetry;
-        if (!mayPass || systemClock.nowMs() + backoff.delayMs(retries) >= deadlineMs) throw error;
+        if (!mayPass || clock.nowMs() + backoff.delayMs(retries) >= deadlineMs) throw error;
       }
-      await pause(systemClock, backoff.delayMs(retries));
+      await pause(clock, backoff.delayMs(retries));
     }
   } finally {
     timer.cancel();

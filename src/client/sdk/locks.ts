@@ -1,7 +1,7 @@
 /** Adapts the SDK's options and clients to the leases, locks, elections and semaphores of src/client/locks. */
 import { checkedOptions, systemClock, systemRandom } from '../../base/index.js';
 import type { ChangePage, Watched, Watcher } from '../api/index.js';
-import type { KeyClient } from '../core/index.js';
+import type { KeyClient, Lifetime } from '../core/index.js';
 import type { HoldOptions, LockParts } from '../locks/index.js';
 import { known, type LeaseOptions, type LockOptions, millisecondsOf } from './options.js';
 
@@ -30,7 +30,8 @@ async function* changesOf(watcher: Watcher, watched: Watched, signal: AbortSigna
   }
 }
 
-export const lockPartsOf = (bucket: string, keys: KeyClient, watcher: Watcher): LockParts => ({
+export const lockPartsOf = (bucket: string, keys: KeyClient, watcher: Watcher, lifetime?: Lifetime): LockParts => ({
+  lifetime,
   clock: systemClock,
   random: systemRandom,
   bucket,

@@ -25,8 +25,8 @@ import {
   type ReadOptions,
   resumedAfter,
   type ScanOptions,
-  timeLeft,
   toBytes,
+  untilAborted,
   type WriteOptions,
 } from '../core/index.js';
 
@@ -357,7 +357,7 @@ export function scanOptionsOf<Bound>(
     ...bound('prefix', prefix),
     ...bound('gte', gte),
     ...bound('lt', lt),
-    ...(signal === undefined ? {} : { [timeLeft]: () => (signal.aborted ? 0 : Number.POSITIVE_INFINITY) }),
+    ...untilAborted(signal),
     ...timeoutOf({ timeout }),
   };
 }

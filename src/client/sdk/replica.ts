@@ -8,7 +8,7 @@
  */
 import { checkedOptions, mapKey, RingraftError, systemClock } from '../../base/index.js';
 import type { ChangeReader, ReadPage, WatchedChange } from '../api/index.js';
-import { unlessAborted } from './aborting.js';
+import { abortedError } from '../core/index.js';
 import type { Codecs } from './codecs.js';
 import { type CallOptions, known, millisecondsOf, type ReplicatingOptions } from './options.js';
 import { eventOf, type GoneEvent, type PutEvent } from './watch.js';
@@ -238,19 +238,23 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     checkedOptions(options, known.fresh);
     const { timeout, signal } = options;
     const timeoutMs = timeout === undefined ? this.timeoutMs : millisecondsOf(timeout);
-    await unlessAborted(signal, 'no', () => this.confirmed(timeoutMs));
+    if (signal?.aborted) throw abortedError(signal, 'no');
+    await this.confirmed(timeoutMs, signal);
   }
 
-  private confirmed(timeoutMs: number): Promise<void> {
+  private confirmed(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.failure !== undefined) throw this.failure.error;
       const timer = systemClock.after(timeoutMs, () => {
         waiter.settle(new RingraftError('TIMEOUT', `nobody said within ${timeoutMs} ms that the copy is up to date`));
       });
+      const abort = (): void => waiter.settle(abortedError(signal as AbortSignal, 'no'));
+      signal?.addEventListener('abort', abort);
       const waiter: Waiter = {
         confirms: this.reader.confirm(),
         settle: (failure) => {
           timer.cancel();
+          signal?.removeEventListener('abort', abort);
           this.waiters.delete(waiter);
           if (failure === undefined) resolve();
           else reject(failure);

@@ -1,6 +1,7 @@
 /** `Store`: a program's connection to one cluster. */
 
 import {
+  type Clock,
   checkArgument,
   checkedOptions,
   lenientOptions,
@@ -12,7 +13,7 @@ import {
 } from '../../base/index.js';
 import type { Watcher } from '../api/index.js';
 import type { KeyClient, RingraftClient } from '../core/index.js';
-import { copyIfBytes } from '../core/index.js';
+import { copyIfBytes, type Lifetime } from '../core/index.js';
 import { type BucketInfo, noAdministrator, StoreAdministration } from './administration.js';
 import { Bucket } from './bucket.js';
 import { bytes, type Codec, text } from './codecs.js';
@@ -28,6 +29,7 @@ export type StoreParts = {
   readonly client: RingraftClient | undefined;
   readonly watcher: Watcher;
   readonly timeoutMs: number;
+  readonly lifetime?: Lifetime | undefined;
   readonly close: () => Promise<void>;
 };
 
@@ -59,6 +61,10 @@ export class Store {
   /** @internal */
   constructor(private readonly parts: StoreParts) {}
 
+  private get clock(): Clock {
+    return this.parts.lifetime ?? systemClock;
+  }
+
   get cluster(): string {
     return this.parts.cluster;
   }
@@ -83,10 +89,10 @@ export class Store {
       options,
       bucketOptions,
     );
-    const { keys, watcher, timeoutMs } = this.parts;
+    const { keys, watcher, timeoutMs, lifetime } = this.parts;
     const valueCodec = bound(given.codec ?? (bytes as Codec<unknown>));
     const keyCodec = bound(given.keys ?? (text as Codec<unknown>));
-    return new Bucket(name, { keys, watcher, timeoutMs, valueCodec, keyCodec });
+    return new Bucket(name, { keys, watcher, timeoutMs, lifetime, valueCodec, keyCodec });
   }
 
   /**
@@ -99,7 +105,7 @@ export class Store {
    */
   transact<T>(work: (transaction: Transacting) => Promise<T>, options: TransactionCallOptions = {}): Promise<T> {
     const { keys, timeoutMs } = this.parts;
-    return transact({ clock: systemClock, random: systemRandom, keys, timeoutMs }, work, options);
+    return transact({ clock: this.clock, random: systemRandom, keys, timeoutMs }, work, options);
   }
 
   /**
@@ -108,7 +114,7 @@ export class Store {
    * is ever changed or removed: a setting or index that differs is a CONFLICT.
    */
   ensureBucket(name: string, options: EnsureBucketOptions = {}): Promise<BucketInfo> {
-    return ensureBucket(this.parts, name, options);
+    return ensureBucket({ ...this.parts, clock: this.clock }, name, options);
   }
 
   /**
@@ -117,10 +123,13 @@ export class Store {
   get admin(): StoreAdministration {
     const { client, timeoutMs } = this.parts;
     if (client === undefined) throw noAdministrator();
-    return new StoreAdministration(client, timeoutMs);
+    return new StoreAdministration(client, timeoutMs, this.clock);
   }
 
-  /** Closes the connection. Calls in flight fail with CLOSED. */
+  /**
+   * Closes the connection. Calls in flight fail with CLOSED. A lock or lease that is still held has its `signal` aborted,
+   * and expires after its TTL.
+   */
   close(): Promise<void> {
     return this.parts.close();
   }

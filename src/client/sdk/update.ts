@@ -1,13 +1,13 @@
 /** `Bucket.update`: read-modify-write of one key, retried after a conflict. */
 import {
   Backoff,
+  type Clock,
   checkArgument,
   checkedOptions,
   isRingraftError,
   optionKinds,
   pause,
   RingraftError,
-  systemClock,
   systemRandom,
   underRequestId,
 } from '../../base/index.js';
@@ -20,6 +20,7 @@ import type { UpdateOnce } from './update-once.js';
 /** The bucket's operations on the key that is updated. */
 export type UpdateParts<Read, Write, Key> = {
   readonly timeoutMs: number;
+  readonly clock: Clock;
   readonly lookUp: (options: GetOptions) => Promise<LookUpResult>;
   readonly decode: (item: GetResult) => Entry<Read, Key>;
   readonly put: (value: Write, options: PutOptions<Write>) => Promise<PutResult>;
@@ -36,7 +37,7 @@ export async function update<Read, Write, Key>(
 ): Promise<Changed<Write, Key>> {
   checkArgument('the change of update', change, optionKinds.action);
   const { initial, timeout, requestId, ...others } = checkedOptions(options, known.update);
-  const deadline = new CallDeadline(systemClock, millisecondsOf(timeout ?? parts.timeoutMs));
+  const deadline = new CallDeadline(parts.clock, millisecondsOf(timeout ?? parts.timeoutMs));
   const { leftMs } = deadline;
   /** For the update's own requests. What `change` throws is passed on as it is. */
   const own = <T>(request: Promise<T>): Promise<T> =>
@@ -69,9 +70,9 @@ export async function update<Read, Write, Key>(
         mayBeRepeated && once !== undefined ? await own(once.earlier({ timeout: leftMs(), signal })) : undefined;
       if (earlier !== undefined) return earlier;
       const isRefused = isWriting && isRingraftError(error, 'CONFLICT') && error.happened === 'no';
-      if (!isRefused || systemClock.nowMs() + conflictBackoff.delayMs(retries) >= deadline.atMs) throw error;
+      if (!isRefused || parts.clock.nowMs() + conflictBackoff.delayMs(retries) >= deadline.atMs) throw error;
     }
-    await pause(systemClock, conflictBackoff.fullJitterMs(systemRandom, retries));
+    await pause(parts.clock, conflictBackoff.fullJitterMs(systemRandom, retries));
   }
 }
 

@@ -3,7 +3,7 @@
  * Method: a fake watcher describes the bucket, with the responses that the test lists.
  */
 import test from '#ava';
-import { bucketId, RingraftError } from '../../../../src/base/index.js';
+import { bucketId, RingraftError, systemClock } from '../../../../src/base/index.js';
 import { type EnsureParts, ensureBucket } from '../../../../src/client/sdk/ensure-bucket.js';
 import { type SourceDescription, wholeBucket } from '../../../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../../../support/hang-guard.js';
@@ -19,7 +19,7 @@ function partsWith(...responses: readonly (SourceDescription | RingraftError)[])
     if (response instanceof RingraftError) throw response;
     return response;
   };
-  return { client: undefined, watcher: { describe }, timeoutMs: hangGuardMs };
+  return { client: undefined, clock: systemClock, watcher: { describe }, timeoutMs: hangGuardMs };
 }
 
 test('it asks again while no node can describe the bucket', async (t) => {
@@ -35,6 +35,6 @@ test('a node that has not heard of a new bucket yet does not fail it', async (t)
 test("it ends at the store's timeout", async (t) => {
   const describe = (_bucket: string, signal: AbortSignal): Promise<never> =>
     new Promise((_resolve, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
-  const parts = { client: undefined, watcher: { describe }, timeoutMs: 10 };
+  const parts = { client: undefined, clock: systemClock, watcher: { describe }, timeoutMs: 10 };
   await t.throwsAsync(ensureBucket(parts, 'users', {}), { code: 'TIMEOUT' });
 });

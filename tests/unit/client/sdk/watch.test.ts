@@ -77,7 +77,7 @@ test('a watch resumes from the token of an earlier one', async (t) => {
   keys.put('b', '2');
   const { events } = listen(bucket.watch({ prefix: 'a', since: first.since }));
   await clock.advance(100);
-  t.deepEqual(events, ['a=2', 'caughtUp']);
+  t.deepEqual(events, ['reset', 'a=2', 'caughtUp']);
 });
 
 test('the token of a response applies once all its events are delivered', async (t) => {
@@ -91,7 +91,8 @@ test('the token of a response applies once all its events are delivered', async 
     await clock.until(watch.next());
     tokens.push(watch.since);
   }
-  t.deepEqual(tokens, [undefined, undefined, '1-2']);
+  const restart = '.restart-----------------';
+  t.deepEqual(tokens, [restart, restart, '1-2']);
 });
 
 test('a slow reader causes no backlog, and gets the newest state', async (t) => {
@@ -405,4 +406,21 @@ test('a reset has its reason, and a long value of the old history hides no chang
     { type: 'put', key: 'a', value: 'new', revision: 1 },
   ]);
   await watch.return?.();
+});
+
+test('a watch that stopped in the first page after a reset is reset again, even by a node that accepts the old token', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  start('n1');
+  keys.put('a', '1');
+  keys.put('b', '2');
+  keys.resetReason = 'diverged';
+  const first = bucket.watch({ since: '2-2' });
+  const reset = { type: 'reset', reason: 'diverged' };
+  t.deepEqual((await clock.until(first.next())).value, reset);
+  keys.generation = 2;
+  const second = bucket.watch({ since: first.since });
+  t.deepEqual((await clock.until(second.next())).value, reset);
+  const { events } = listen(second);
+  await clock.advance(100);
+  t.deepEqual([events, second.since], [['a=1', 'b=2', 'caughtUp'], '2-2']);
 });

@@ -22,3 +22,12 @@ test('a watcher has not caught up between the put of a long value that it never 
     ['put 1 1', 'del 2 2'],
   );
 });
+
+test('a backfill from revision 0 has the deletes, since its watcher may have a part of the next page', async (t) => {
+  const { since } = await new Shards().watch(undefined);
+  const shards = new Shards();
+  shards.put(1, 1);
+  shards.deleteUnannounced(1, 2);
+  shards.forgottenUpTo = 2;
+  t.like((await shards.watch(since)).events, [{ op: 'del', revision: 2 }]);
+});

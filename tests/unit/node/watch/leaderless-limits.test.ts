@@ -72,3 +72,26 @@ test('a replica that leaves the node while a request waits for its turn is not r
   });
   t.deepEqual([found.keys, found.shards], [[], []]);
 });
+
+test('a listing that moves to a lagging replica lowers its token before it sends a key', async (t) => {
+  await initHash();
+  const clock = new VirtualClock();
+  const ask = (since: string | undefined, dots: number, last: Buffer | undefined) => {
+    const seen = new Map([[1, dots]]);
+    const find = async () => ({ keys: Array(maxRecordsAPage).fill(deleted), shards: [{ shardId, seen }], last });
+    const copies = { arcs: { shards: [shardId], foundingCount: 1 }, find, wallMs: () => 0 } as never;
+    const query = {
+      bucket: { id: 1, merging: { kind: 'siblings' } } as never,
+      selection: { prefix: Buffer.alloc(0), isExact: false },
+      since,
+      timeoutMs: 1000,
+      isFresh: false,
+      events: pagesOf(10).begin(),
+      turns: new ReadAdmission(new ReadQueues(clock), 1000),
+    };
+    return new LeaderlessRequest({ clock, selectionNumber: 1, listener: new Listener(clock), copies }, query).answer();
+  };
+  const lowered = await ask((await ask(undefined, 2, deleted.key)).since, 1, undefined);
+  t.is(lowered.since, (await ask(undefined, 1, deleted.key)).since);
+  t.true((await ask(lowered.since, 1, undefined)).isCaughtUp);
+});

@@ -73,7 +73,7 @@ function nodeOf(t: ExecutionContext) {
     },
     answerPoll: (page: VersionPage) => answerPoll({ versions: page }),
     /** One request of a native watcher. */
-    async watch(since: string | undefined) {
+    async watch(since: string | undefined, isFresh = false) {
       const keys: string[] = [];
       const events = {
         add: ({ key }: WatchEvent) => keys.push(key.toString()) > 0,
@@ -81,7 +81,7 @@ function nodeOf(t: ExecutionContext) {
           return keys.length;
         },
       };
-      const query = { bucket, selection, since, events, timeoutMs: hourMs, isFresh: false };
+      const query = { bucket, selection, since, events, timeoutMs: hourMs, isFresh };
       return { ...(await new OrderedRequest({ clock, reads, selectionNumber: 1 }, query as never).answer()), keys };
     },
   };
@@ -169,4 +169,23 @@ test('a prefix that is longer than any key is refused, and does not make the lea
   script.push(pageOf({}, { upTo: 1, head: {} }));
   await t.throwsAsync(read(65_536), { code: 'TOO_LARGE' });
   t.like(await read(65_535), { upTo: 1 });
+});
+
+test('a token of an empty bucket is reset if a marker was dropped, since its watcher may have the key', async (t) => {
+  const node = nodeOf(t);
+  const later = pageOf(
+    { b: 2 },
+    { upTo: 3, shardRevision: 4, isComplete: false, head: { droppedUpTo: 3, droppedAt: 4 } },
+  );
+  node.script.push(pageOf({}, { upTo: 0, head: {} }), later, later);
+  const { since } = await node.watch(undefined);
+  t.like(await node.watch(since), { isReset: true, keys: ['b'] });
+});
+
+test('a fresh request is not caught up by a feed that lags', async (t) => {
+  const node = nodeOf(t);
+  await node.feed(3, pageOf({ b: 4 }, { upTo: 4, head: {} }));
+  const head = { revision: 5 };
+  node.script.push(pageOf({}, { upTo: 3, shardRevision: 3, head }), pageOf({ b: 4, z: 5 }, { upTo: 5, head }));
+  t.deepEqual((await node.watch('1', true)).keys, ['b', 'z']);
 });

@@ -96,17 +96,22 @@ export class Shards {
 
   /** Whether leaders are unable to confirm their leadership. */
   isStuck = false;
+  /** Of the changes up to this revision, the leaders have only the removals. */
+  forgottenUpTo = 0;
 
-  private ask({ shards, since, waitMs, isFresh }: ChangesRequest, done: (answer: ChangesAnswer) => void): void {
+  private ask(
+    { shards, since, waitMs, isFresh, removals }: ChangesRequest,
+    done: (answer: ChangesAnswer) => void,
+  ): void {
     if (isFresh && this.isStuck) return;
     const answer = (isOver: boolean): boolean => {
       const notLed = shards.filter((shard) => this.silent.has(shard));
       const told = shards.flatMap((shard, at) => {
         const all = this.changes.get(shard) as ShardChange[];
-        const changes = since[at] === 0 ? [] : all.filter(({ revision }) => revision >= (since[at] as number));
-        return notLed.includes(shard)
-          ? []
-          : [{ shard, revision: all.at(-1)?.revision ?? 0, isForgotten: false, changes }];
+        const later = since[at] === 0 ? [] : all.filter(({ revision }) => revision >= (since[at] as number));
+        const changes = removals ? later.filter(({ kind }) => kind !== KeyChange.Put) : later;
+        const isForgotten = !removals && later.some(({ revision }) => revision <= this.forgottenUpTo);
+        return notLed.includes(shard) ? [] : [{ shard, revision: all.at(-1)?.revision ?? 0, isForgotten, changes }];
       });
       const hasNews = told.some(({ changes }) => changes.length > 0) || since.includes(0) || notLed.length > 0;
       if (!isOver && !hasNews) return false;

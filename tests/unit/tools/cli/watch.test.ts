@@ -147,3 +147,10 @@ test('a command that fails stops the watch with its exit code, and its change is
   t.is(readFileSync(file, 'utf8'), 't1\n');
   t.is((await watched(['--exec', 'kill -9 $$'], pages, { env })).code, 137);
 });
+
+test('after a run that ended within its first page, the next begins with a reset', async (t) => {
+  const file = ['--since-file', join(directory, 'first page')];
+  await watched([...file, '--exec', 'test $KV_KEY = a'], [page('t1', [put('a', '1', 1), put('b', '2', 2)])]);
+  const { out, asked } = await watched([...file, '-o', 'json'], [page('t2', [])]);
+  t.deepEqual([out, asked.since], ['{"op":"reset"}\n{"op":"caughtUp"}\n', undefined]);
+});

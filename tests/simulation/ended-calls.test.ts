@@ -1,0 +1,204 @@
+/**
+ * Goal: a watch, scan, count, lock or admin command that has ended holds nothing on a node, sends nothing more and leaves
+ * no timer. Method: a store with each kind of login on a simulated node, whose responses the test can drop.
+ */
+import test from '#ava';
+import { pause, systemClock } from '../../src/base/index.js';
+import { timeLeft } from '../../src/client/core/index.js';
+import { bytes } from '../../src/client/sdk/index.js';
+import type { ClusterScenario } from './cluster-scenario.js';
+import { serve } from './scenario-service.js';
+import { bucketKinds, logins, storeScenario } from './store-scenario.js';
+
+const prefix = 'web.';
+const ttl = '1h';
+
+const longPolls = (s: ClusterScenario) => s.node('n1').services?.running?.watches.waiting;
+const snapshots = (s: ClusterScenario) => s.node('n1').host?.status.counters.scanSnapshots;
+
+/** Unlike a pending assertion, it does not keep a failed test from ending. */
+const codeOf = (call: Promise<unknown>): Promise<unknown> => call.catch(({ code }) => code);
+
+async function listOf(items: AsyncIterable<unknown>): Promise<unknown[]> {
+  const all = [];
+  for await (const item of items) all.push(item);
+  return all;
+}
+
+async function leases(s: ClusterScenario): Promise<number> {
+  const { id } = await s.wait(s.client.raw.bucketNamed('sharded'));
+  return (await s.wait(s.client.raw.leases('n1', id))).leases.length;
+}
+
+for (const [login, grants] of Object.entries(logins)) {
+  const check = (name: string, script: Parameters<typeof storeScenario>[1]): void =>
+    test.serial(`${name}: ${login}`, storeScenario({ grants }, script));
+
+  check('an ended watch frees its slot in every kind of bucket', async (t, s, { store, bus }) => {
+    for (const name of bucketKinds) {
+      const control = new AbortController();
+      const watched = listOf(store.bucket(name).watch({ key: 'web.a', signal: control.signal }));
+      const [first, second] = [1, 2].map(() => store.bucket(name).replica({ prefix }));
+      await s.run(300);
+      t.is(longPolls(s), 2);
+      control.abort();
+      await s.wait(Promise.all([watched, first?.close()]));
+      await s.run(300);
+      t.is(longPolls(s), 1, 'the other replica still needs the shared request');
+      bus.setConnected(false);
+      await second?.close();
+      bus.setConnected(true);
+      await s.until(() => longPolls(s) === 0, 1000, `the long poll of ${name} ends after the reconnect`);
+    }
+  });
+
+  check('close tells holders, withdraws waiters and leaves no timer', async (t, s, { store, timers }) => {
+    const bucket = store.bucket('sharded');
+    const holders = await s.wait(
+      Promise.all([
+        bucket.lock('web.a', { ttl }),
+        bucket.elect('web.b', 'me', { ttl }),
+        bucket.lease('{web.c}', { ttl }),
+      ]),
+    );
+    const released = await s.wait(bucket.lock('web.d', { ttl }));
+    const replica = bucket.replica({ prefix });
+    const waiting = [bucket.lock('web.a', { ttl, wait: ttl }), bucket.elect('web.b', 'other', { ttl })];
+    await s.run(1000);
+    const starting = [bucket.lock('web.e', { ttl }), bucket.lease('{web.f}', { ttl })];
+    const failures = [...waiting, ...starting].map(codeOf);
+    await s.wait(Promise.all([released.release(), store.close()]));
+    for (const failure of failures) t.is(await s.wait(failure, 1), 'CLOSED');
+    t.is(timers.leftover, undefined);
+    t.false(replica.isCurrent);
+    for (const { isHeld, signal } of holders) t.deepEqual([isHeld, signal.reason?.code], [false, 'LEASE_OVER']);
+    await s.until(() => longPolls(s) === 0, 1000, 'the long polls end');
+    t.is(await leases(s), holders.length);
+  });
+
+  check('close ends the retries of an outage', async (t, s, { store, bus, timers }) => {
+    const bucket = store.bucket('sharded');
+    bus.isDeaf = true;
+    const calls: Promise<unknown>[] = [
+      bucket.lock('web.a'),
+      bucket.replica({ prefix }).fresh(),
+      bucket.count({ prefix }),
+      listOf(bucket.scan({ prefix, snapshot: true })),
+      bucket.update('web.a', () => 'v'),
+      ...(grants === undefined ? [store.ensureBucket('new')] : []),
+    ];
+    const failures = calls.map(codeOf);
+    await s.run(2200);
+    await s.wait(store.close());
+    t.is(timers.leftover, undefined);
+    for (const failure of failures) t.is(await s.wait(failure, 1), 'CLOSED');
+  });
+
+  check('a lock that is aborted before its grant is answered leaves no lease', async (t, s, { store, bus }) => {
+    const control = new AbortController();
+    await s.wait(store.bucket('sharded').get('web.a'));
+    bus.isDeaf = true;
+    const failure = codeOf(store.bucket('sharded').lock('web.a', { ttl, signal: control.signal }));
+    await s.run(100);
+    t.is(await leases(s), 1);
+    bus.isDeaf = false;
+    control.abort();
+    t.is(await s.wait(failure), 'CLOSED');
+    await s.run(2000);
+    t.is(await leases(s), 0);
+  });
+
+  check('renewals do not wait for stuck calls on their keys', async (t, s, { store, bus }) => {
+    const bucket = store.bucket('sharded');
+    const lease = await s.wait(bucket.lease('{web.a}', { ttl: 2000 }));
+    const leader = await s.wait(bucket.elect('web.b', 'me', { ttl: 2000 }));
+    bus.lostText = 'stuck';
+    await s.wait(Promise.allSettled([bucket.put(lease.name, 'stuck'), leader.proclaim('stuck')]));
+    t.deepEqual([lease.isHeld, leader.isHeld], [true, true]);
+  });
+
+  check('a snapshot is released however its scan ends', async (t, s, { store, bus }) => {
+    const bucket = store.bucket('sharded');
+    for (let at = 0; at < 12; at++) await s.wait(bucket.put(prefix + at, Buffer.alloc(12_000, 'v')));
+    const control = new AbortController();
+    await s.wait(bucket.scan({ prefix, snapshot: true, signal: control.signal }).next());
+    t.is(snapshots(s), 1);
+    control.abort();
+    await s.until(() => snapshots(s) === 0, 500, 'an abort between two items releases the snapshot');
+    bus.isDeaf = true;
+    for (const end of [() => s.run(1500), () => s.wait(store.close())]) {
+      await s.run(1000);
+      const failure = codeOf(bucket.scan({ prefix, snapshot: true, timeout: 1000 }).next());
+      await s.run(200);
+      t.is(snapshots(s), 1);
+      await end();
+      await s.wait(failure);
+      await s.until(() => snapshots(s) === 0, 500, 'a snapshot whose id never arrived is released');
+    }
+  });
+
+  check('aborted reads and admin commands are not sent again', async (t, s, { store, bus }) => {
+    await s.ask({ op: 'createIndex', name: 'sharded', index: 'age', on: '$.age' });
+    const bucket = store.bucket('sharded');
+    await s.wait(bucket.findCount({ age: 1 }, { prefix }));
+    const control = new AbortController();
+    const { signal } = control;
+    const options = { prefix, signal };
+    bus.isDeaf = true;
+    const calls = Promise.allSettled([
+      listOf(bucket.scan(options)),
+      listOf(bucket.find({ age: 1 }, options)),
+      bucket.count(options),
+      bucket.findCount({ age: 1 }, options),
+      bucket.findRank({ age: 1 }, 'web.a', options),
+      grants ?? store.admin.createIndex('sharded', 'id', '$.id', { unique: true, signal }),
+    ]);
+    await s.run(10);
+    control.abort();
+    await s.wait(calls);
+    bus.sent.length = 0;
+    bus.isDeaf = false;
+    await s.run(6000);
+    t.deepEqual(
+      bus.sent.filter((subject) => /\.(scan|find|manager|node)\b/.test(subject)),
+      [],
+    );
+  });
+
+  check('reads of ranges capture their arguments at the call', async (t, s, { store }) => {
+    await s.ask({ op: 'createIndex', name: 'sharded', index: 'age', on: '$.age' });
+    await s.wait(store.bucket('sharded').put('web.a', '{"age":1}'));
+    const bucket = store.bucket('sharded', { keys: bytes });
+    const range = { prefix: Buffer.from(prefix) };
+    const options = { ...range, filter: ['web.*'], limit: 1 };
+    const [where, key] = [{ age: { lt: 2 } }, Buffer.from('web.a')];
+    const lists: AsyncIterable<unknown>[] = [bucket.scan(options), bucket.keys(options), bucket.find(where, range)];
+    const numbers = Promise.all([
+      bucket.count(range),
+      bucket.findCount(where, range),
+      bucket.findRank(where, key, range),
+    ]);
+    const watch = bucket.watch(range);
+    for (const buffer of [range.prefix, key]) buffer.fill('x');
+    options.filter[0] = 'web.b';
+    options.limit = 0;
+    where.age.lt = 0;
+    t.deepEqual(await s.wait(numbers), [1, 1, 0]);
+    for (const list of lists) t.is((await s.wait(listOf(list))).length, 1);
+    t.like(await s.wait(watch.next()), { value: { type: 'put' } });
+  });
+
+  if (grants === undefined) continue;
+  check('a node stops a count whose caller has given up', async (t, s, { store }) => {
+    let running = 0;
+    const findCount = async (_bucket: string, _where: object, options: { [timeLeft]: () => number }) => {
+      for (running++; options[timeLeft]() > 0; ) await pause(systemClock, 50);
+      return running--;
+    };
+    Object.assign(await serve(s, s.node('n1')), { findCount });
+    const failure = codeOf(store.bucket('sharded').findCount({ age: 1 }, { prefix, timeout: 3000 }));
+    await s.until(() => running > 0, 1000, 'the count begins');
+    t.is(await s.wait(failure), 'TIMEOUT');
+    await s.until(() => running === 0, 500, 'the count ends');
+  });
+}

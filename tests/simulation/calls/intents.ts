@@ -45,10 +45,12 @@ export type Condition = {
 };
 
 /** A condition that holds now. The calls in flight may change that. */
-export function drawCondition({ ledger, world }: Context, { bucket, key }: Target): Condition {
+export function drawCondition({ client, ledger, world }: Context, { bucket, key }: Target): Condition {
   const { value, revision } = ledger.truthOf(bucket).newest(key);
   if (value === undefined) return { options: { ifAbsent: true }, holds: (state) => !exists(state) };
-  if (world.chance(0.5)) return { options: { ifValue: value }, holds: (state) => state.value === value };
+  // A request with its key in the subject cannot carry `ifValue`.
+  if (client !== 'limited' && client !== 'kv' && world.chance(0.5))
+    return { options: { ifValue: value }, holds: (state) => state.value === value };
   return { options: { ifRevision: revision }, holds: (state) => state.revision === revision };
 }
 

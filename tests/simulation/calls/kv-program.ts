@@ -89,8 +89,7 @@ export class KvProgram {
   private put(kv: KV, target: Target): Promise<void> {
     const { context } = this;
     const intent = putIntent(context, target);
-    const drawn = context.world.chance(0.3) ? drawCondition(context, target) : undefined;
-    const condition = drawn?.options.ifValue === undefined ? drawn : undefined;
+    const condition = context.world.chance(0.3) ? drawCondition(context, target) : undefined;
     const { ifAbsent, ifRevision } = condition?.options ?? {};
     const { timeout } = context.limits();
     const limits = timeout === undefined || ifAbsent ? {} : { timeout };

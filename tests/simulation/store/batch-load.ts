@@ -1,6 +1,6 @@
 /**
  * An application that starts many calls in one turn, so that its client sends them as streamed batches. Each call is
- * checked as it would be alone. The order of overlapping calls is not checked.
+ * checked as it would be alone. `overlap-load.ts` checks the order of calls.
  */
 import { decodePublicRequest, streamedHeader } from '../../../src/protocol/wire/index.js';
 import { expected, type Program } from './program.js';

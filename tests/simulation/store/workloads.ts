@@ -11,6 +11,7 @@ import { JetStreamLoad } from './jetstream-load.js';
 import { LeaseLoad } from './lease-load.js';
 import { OrderLoad } from './order-load.js';
 import { OrderedLoad } from './ordered-load.js';
+import { OverlapLoad } from './overlap-load.js';
 import { expected, Program } from './program.js';
 import { ReadLoad } from './read-load.js';
 import { readByRevision } from './revision-reads.js';
@@ -37,6 +38,7 @@ export class Workloads {
   private readonly jetStreams: JetStreamLoad[] = [];
   /** The process of each read or write loop that is still running. */
   private readonly busy: Program[] = [];
+  private readonly overlaps: OverlapLoad[] = [];
   private order: OrderLoad | undefined;
   private starting = 0;
   private readonly thinkMs: number;
@@ -128,6 +130,11 @@ export class Workloads {
   private survive(program: Program): void {
     const { run } = this;
     this.survivors.push(program);
+    if (run.has('batching') && program.site.source === undefined) {
+      const load = new OverlapLoad(run, program, this.writes);
+      this.overlaps.push(load);
+      this.loop(program, 800, () => load.step(program.pick(['a', 'a', 'b'])));
+    }
     if (!run.has('watch')) return;
     const buckets = program.site.source === undefined ? ['a', program.pick(['a', 'b'])] : ['a'];
     for (const bucket of buckets) this.watches.push(new WatchLoad(run, program, bucket));
@@ -181,6 +188,7 @@ export class Workloads {
   async judgeAtRest(atRest: AtRest): Promise<void> {
     const { run, survivors } = this;
     this.order?.judgeAtRest();
+    for (const load of this.overlaps) load.judgeAtRest();
     this.writes.judgeAtRest();
     await atRest.judgeReads(survivors);
     await atRest.untilOverdueVersionsGo();

@@ -1,5 +1,6 @@
 /** An application's login on the simulated network. */
 import { type Clock, RingraftError } from '../../src/base/index.js';
+import { violationIn } from '../../src/protocol/transport/connection.js';
 import type { Bus } from '../../src/protocol/transport/index.js';
 import { parseGrant } from '../../src/tools/security/grants.js';
 import { applicationPermissions } from '../../src/tools/security/permissions.js';
@@ -18,7 +19,9 @@ export function logIn(bus: Bus, clock: Clock, grants: readonly string[], onDenie
       const tokens = subject.split('.');
       if (allowed.some((pattern) => matches(pattern, tokens))) return publish(lane, subject, ...rest);
       onDenied?.(subject);
-      const error = new RingraftError('DENIED', 'not permitted', { fields: { subject } });
+      // For printable ASCII, the server quotes a subject as JSON does.
+      const violation = violationIn(`Permissions Violation for Publish to ${JSON.stringify(subject)}`);
+      const error = new RingraftError('DENIED', 'not permitted', { fields: { subject: violation?.subject } });
       clock.after(1, () => listeners.map((listener) => listener(lane, error)));
     },
   } satisfies Record<'onError', (listener: (typeof listeners)[number]) => void> & Pick<Bus, 'publish'>);

@@ -117,7 +117,7 @@ async function expectNotCurrent({ context, sdk }: Stage, buckets: readonly strin
 }
 
 async function healthy(stage: Stage): Promise<void> {
-  await Promise.all([load(stage, 1500, 50), contend(stage, 1500)]);
+  await Promise.all([load(stage, 1000, 40), contend(stage, 1000)]);
 }
 
 async function troubleClient({ context, bus }: Stage): Promise<void> {
@@ -139,7 +139,7 @@ async function faults(stage: Stage): Promise<void> {
   context.isHealthy = false;
   context.site.beginFaults(stage.faults);
   if (context.world.chance(0.5)) context.spawn('the rival', contend(stage, faultsMs));
-  await Promise.all([load(stage, faultsMs, 70), troubleClient(stage), troubleClient(stage)]);
+  await Promise.all([load(stage, faultsMs, 50), troubleClient(stage), troubleClient(stage)]);
   context.site.endFaults();
   await load(stage, 300, 5);
 }

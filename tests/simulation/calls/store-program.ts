@@ -8,7 +8,7 @@ import type { Replica } from '../../../src/client/sdk/replica.js';
 import type { Store } from '../../../src/client/sdk/store.js';
 import type { Bus } from '../../../src/protocol/transport/index.js';
 import { Violation } from '../checks.js';
-import { clusterName, subjectPrefix } from '../store/node-services.js';
+import { clusterName } from '../store/node-services.js';
 import { type Context, storeTimeoutMs, watchedPrefix } from './context.js';
 import { differenceOf, Follower, itemPrefix } from './follower.js';
 import { KeyCalls } from './key-calls.js';
@@ -51,13 +51,7 @@ export class StoreProgram {
 
   static async open(context: Context, bus: Bus): Promise<StoreProgram> {
     const asked = { maxInFlight: context.world.pick([4, 16, 64, 256]) };
-    const target = {
-      nats: { servers: [], name: 'program' },
-      cluster: clusterName,
-      prefix: subjectPrefix,
-      timeoutMs: storeTimeoutMs,
-      asked,
-    };
+    const target = { cluster: clusterName, timeoutMs: storeTimeoutMs, asked };
     const program = new StoreProgram(context, await storeAt(bus, target), asked.maxInFlight);
     const has = (kind: string): boolean => program.mix.some(([name]) => name === kind);
     for (const bucket of has('watch') ? new Set(context.buckets) : [])

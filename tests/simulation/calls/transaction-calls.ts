@@ -58,9 +58,11 @@ export async function transact(context: Context, store: Store, bucket: string, k
   const name = `transaction-${ledger.nextNumber()}`;
   const id = world.chance(0.4) ? { requestId: name } : undefined;
   const operations = keys.map((key) => ({ key, ...drawOperation(context, { bucket, key }) }));
+  // A request id is stored with the first key that is written.
+  const firstWrite = operations.findIndex(({ intent }) => intent.effect !== undefined);
   const build = (suffix = ''): Transaction<string> => {
     const transaction = store.bucket(bucket, { codec: text }).transaction();
-    for (const [at, { key, addTo }] of operations.entries()) addTo(transaction, at === 0 ? key : key + suffix);
+    for (const [at, { key, addTo }] of operations.entries()) addTo(transaction, at === firstWrite ? key : key + suffix);
     return transaction;
   };
   const begin = (): Access[] =>
@@ -91,7 +93,7 @@ export async function transact(context: Context, store: Store, bucket: string, k
     if (accesses.every(({ marker }) => marker !== undefined)) await attempt(begin());
     return;
   }
-  if (accesses.every(({ effect }) => effect === undefined)) return;
+  if (firstWrite < 0) return;
   const suffix = world.pick(['', '-other']);
   const again = await build(suffix)
     .run(id)

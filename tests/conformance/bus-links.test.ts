@@ -75,6 +75,16 @@ testDialling('a backlog does not hide a silent server', async (t, { connectBus }
   await bus.close();
 });
 
+testDialling('a protocol error ends the connection, although pongs follow', async (t, { connectBus }) => {
+  const url = await listen(t, (socket) => {
+    socket.on('data', (bytes) => socket.write(bytes.includes('PUB') ? '?\r\n' : 'PONG\r\n')).write(greeting());
+  });
+  const bus = await connectBus({ ...patient, servers: [url] }, ['client']);
+  bus.publish('client', 'any', Buffer.alloc(0));
+  await t.throwsAsync(bus.flush('client'), { code: 'UNREACHABLE' });
+  await bus.close();
+});
+
 const stalls = { greeting: '', login: greeting(), 'TLS handshake': greeting({ tls_required: true }) };
 
 for (const [stage, text] of Object.entries(stalls)) {

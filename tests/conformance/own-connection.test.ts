@@ -2,6 +2,8 @@
  * Goal: `connect({ connection })` shares the program's connection without disturbing it or being disturbed. Method: both
  * versions of the NATS library, a real server with permissions, and a node in this process.
  */
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
 import test, { type ExecutionContext } from '#ava';
 import { connect } from '../../src/index.js';
 import { borrowConnection } from '../../src/protocol/transport/index.js';
@@ -12,8 +14,10 @@ import { until } from '../support/until.js';
 
 const timeout = 60_000;
 const monitorPort = await freePort();
+const webSocketPort = await freePort();
 const permissions = '{ publish: ["kv.*.default", "kv.*.default.>", "$SRV.>"], subscribe: "app.>" }';
 const natsConfig = `http: "127.0.0.1:${monitorPort}"
+  websocket { listen: "127.0.0.1:${webSocketPort}", no_tls: true, handshake_timeout: 60 }
   no_auth_user: admin
   authorization { timeout: 60, users: [{ user: admin, password: p }, { user: app, password: p, permissions: ${permissions} }] }`;
 let cluster: TestCluster;
@@ -97,4 +101,19 @@ testVersions('a connection that is reconnecting is awaited, and delays no close'
   await t.throwsAsync(connect({ connection, timeout: 50 }), { code: 'UNREACHABLE' });
   const [late] = await Promise.all([borrowConnection(connection, timeout), server.start()]);
   await t.notThrowsAsync(late.flush('client'));
+});
+
+test.serial('the bundled library works over a WebSocket connection, and lets the process end', async (t) => {
+  const program = `import { wsconnect } from '${import.meta.resolve('@nats-io/transport-node')}';
+    import { connect, text } from '${new URL('../../lib/index.js', import.meta.url)}';
+    for (const user of ['admin', 'app']) {
+      const connection = await wsconnect({ servers: 'ws://127.0.0.1:${webSocketPort}', user, pass: 'p', inboxPrefix: 'app' });
+      const bucket = (await connect({ connection, timeout: ${timeout} })).bucket('default', { codec: text });
+      await bucket.put('socket', user.repeat(50000));
+      if ((await bucket.get('socket')).value === user.repeat(50000)) console.log(user);
+      await connection.close();
+    }`;
+  const flags = 'WebSocket' in globalThis ? [] : ['--experimental-websocket'];
+  const { stdout } = await promisify(execFile)(process.execPath, [...flags, '--input-type=module', '--eval', program]);
+  t.is(stdout, 'admin\napp\n');
 });

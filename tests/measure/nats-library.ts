@@ -13,11 +13,11 @@ import { main, operationTimeoutMs } from './program.js';
 
 const specs = {
   slices: { default: 100, least: 1, describe: 'pairs of slices for each row' },
+  'slice-ms': { default: 60, least: 1, describe: 'the length of a slice' },
   parts: { defaults: [1, 2, 3], least: 1, describe: "1: nodes, 2: the direct client, 3: an application's client" },
   'in-flight': { default: 256, least: 1, describe: 'calls in flight' },
   'value-bytes': { default: 100, least: 1, describe: 'the size of a value' },
 };
-const sliceMs = 60;
 const warmUpMs = 1000;
 
 const pathOf = (name: string): string => fileURLToPath(new URL(`./nats-library-${name}.js`, import.meta.url));
@@ -40,7 +40,7 @@ async function rateOf(child: ChildProcess, slice: Slice): Promise<number> {
 
 /** `own` and `nats` are the arguments of the two load processes. */
 async function compare(name: string, own: string[], nats: string[], options: OptionValues<typeof specs>) {
-  const { slices, 'in-flight': inFlight, 'value-bytes': valueBytes } = options;
+  const { slices, 'slice-ms': sliceMs, 'in-flight': inFlight, 'value-bytes': valueBytes } = options;
   const children = [own, nats].map((args) => fork(pathOf('load'), [...args, String(valueBytes)]));
   const rows = [];
   try {

@@ -4,7 +4,7 @@
  */
 import { messageOf, RingraftError } from '../../base/index.js';
 import { connect, connectForChanges } from '../../client/connection/index.js';
-import { connectNats } from '../../protocol/transport/index.js';
+import { connectWire } from '../../protocol/transport/index.js';
 import { connectBare } from './bare/client.js';
 import { connectEtcd } from './etcd/client.js';
 import { type BucketCalls, JetStreamClient, messagesOn } from './jetstream/client.js';
@@ -17,7 +17,7 @@ import { connectPlain } from './ringraft/plain-client.js';
 
 const progressEveryKeys = 10_000;
 
-const connectBus = (url: string) => connectNats({ servers: [url], name: 'compare' }, ['client']);
+const connectBus = (url: string) => connectWire({ servers: [url], name: 'compare' }, ['client']);
 
 /** nats.js is loaded only where it is measured. */
 const connectBucket = async (url: string, usesNatsJs: boolean): Promise<BucketCalls> =>

@@ -65,7 +65,7 @@ export type Connection = {
   readonly info: ServerInfo | undefined;
   readonly isEncrypted: boolean;
   readonly isClosed: boolean;
-  /** Grows whenever the server sends anything, even a part of a message. */
+  /** Grows while the server sends anything, also in the middle of a large message. */
   readonly reads: number;
   /** The payload bytes that the server must read before it can answer the oldest ping. */
   readonly bytesBeforePing: number;

@@ -19,6 +19,9 @@ import { formatHeaders } from './nats-headers.js';
 import type { Msg } from './nats-package.js';
 import { Pings } from './pings.js';
 
+/** Unparsed pongs must not count as progress: after a protocol error the package goes on reading, but stops parsing. */
+const progressBytes = 1024;
+
 export class LibraryConnection implements Connection {
   info: ServerInfo | undefined;
   isClosed = false;
@@ -49,7 +52,7 @@ export class LibraryConnection implements Connection {
   }
 
   get reads(): number {
-    return this.arrivals + (this.socket?.bytesRead ?? 0);
+    return this.arrivals + Math.floor((this.socket?.bytesRead ?? 0) / progressBytes);
   }
 
   get bytesBeforePing(): number {

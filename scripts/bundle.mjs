@@ -6,7 +6,7 @@
 // the time of a kvctl command, and a third of a second at every node start. Our own code loses only its white space,
 // so stack traces keep our names. There are no source maps, which would cost memory and time in every node.
 import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createRequire, isBuiltin } from 'node:module';
+import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build, transform } from 'esbuild';
@@ -70,19 +70,24 @@ const openTelemetry = {
   },
 };
 
-/**
- * `nats` is CommonJS, and a program that is bundled as an ES module has no `require`. So its Node.js modules become
- * static imports. Its JetStream client, services and signing code are left out: they are unused, and slow to load.
- */
+/** The parts of `nats` that would only slow down every start: JetStream, services, signing, DNS and polyfills. */
+const unusedInNats =
+  /\/jetstream\/|^\.\/(service|serviceclient|bench|js-sha256|base64|typedsub)$|^(nkeys\.js|dns|stream\/web|util)$/;
+
+/** `nats` is CommonJS, and a program that is bundled as an ES module has no `require`. So Node's modules are imported. */
 const natsPackage = {
   name: 'nats-package',
   setup({ onResolve, onLoad }) {
-    onResolve({ filter: /^[a-z/]+$|^nkeys\.js$|\/jetstream\/|^\.\/service(client)?$/ }, ({ path, importer }) => {
-      if (!/node_modules[\\/]nats[\\/]/.test(importer)) return undefined;
-      return { path: isBuiltin(path) ? path : 'unused', namespace: 'nats-import' };
-    });
+    const replace = (path, importer) =>
+      /node_modules[\\/]nats[\\/]/.test(importer) ? { path, namespace: 'nats-import' } : undefined;
+    onResolve({ filter: unusedInNats }, ({ importer }) => replace('unused', importer));
+    onResolve({ filter: /^(crypto|fs|net|path|tls)$/ }, ({ path, importer }) => replace(path, importer));
     onLoad({ filter: /./, namespace: 'nats-import' }, ({ path }) => ({
-      contents: isBuiltin(path) ? `export * from 'node:${path}';` : '',
+      contents: path === 'unused' ? '' : `export * from 'node:${path}';`,
+    }));
+    // This test for a polyfill makes Node.js load its web streams.
+    onLoad({ filter: /nats[\\/]lib[\\/]src[\\/]mod\.js$/ }, ({ path }) => ({
+      contents: readFileSync(path, 'utf8').replace('typeof globalThis.ReadableStream', '"function"'),
     }));
   },
 };

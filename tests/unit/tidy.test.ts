@@ -25,7 +25,10 @@ test('the check finds violations of the rules', (t) => {
   t.regex(breach('src/raft/a.ts', "import { x } from '../storage/wal/index.js';\n"), /src\/raft may import only base/);
   t.regex(breach('src/raft/a.ts', "import type { X } from '../storage/wal/index.js';\n"), /imports src\/storage\/wal/);
   t.regex(breach('src/node/multiraft/a.ts', "import { x } from '../../storage/wal/log.js';\n"), /past its index/);
-  t.regex(breach('src/node/multiraft/a.ts', "import { connect } from 'nats';\n"), /only src\/harness\/ may/);
+  t.regex(
+    breach('src/node/multiraft/a.ts', "import { connect } from 'nats';\n"),
+    /only src\/protocol\/transport\/nats-package.ts and src\/harness\/ may/,
+  );
   t.regex(breach('src/node/multiraft/CamelCase.ts', ''), /kebab-case/);
   t.regex(breach('src/node/multiraft/a.ts', '\n'.repeat(501)), /more than 500 lines/);
   t.regex(breach('src/tools/cli/a.ts', "import { x } from '../../node/api/index.js';\n"), /imports area node/);

@@ -71,8 +71,7 @@ const openTelemetry = {
 };
 
 /** The parts of `nats` that would only slow down every start: JetStream, services, signing, DNS and polyfills. */
-const unusedInNats =
-  /\/jetstream\/|^\.\/(service|serviceclient|bench|js-sha256|base64|typedsub)$|^(nkeys\.js|dns|stream\/web|util)$/;
+const unusedInNats = /\/jetstream\/|^\.\/(service|serviceclient|bench|typedsub)$|^(nkeys\.js|dns|stream\/web|util)$/;
 
 /** `nats` is CommonJS, and a program that is bundled as an ES module has no `require`. So Node's modules are imported. */
 const natsPackage = {

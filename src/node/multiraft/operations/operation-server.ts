@@ -51,6 +51,7 @@ export class OperationServer {
   private subscription: BusSubscription | undefined;
   private readonly bucketFollowers: ((map: ClusterMap) => void)[] = [];
   private buckets: ClusterMap['buckets'] | undefined;
+  private level: ClusterMap['level'];
   private readonly history = new HistoryCheck();
   readonly counters = { batches: 0 };
 
@@ -85,11 +86,12 @@ export class OperationServer {
 
   /**
    * Passes bucket changes to the in-process client. It decides some requests by its map alone, so it must not keep
-   * buckets that the node knows are removed.
+   * buckets that the node knows are removed. It needs a new feature level too, or it would forward writes without their call order.
    */
   onMap(map: ClusterMap): void {
-    if (map.buckets === this.buckets) return;
+    if (map.buckets === this.buckets && map.level === this.level) return;
     this.buckets = map.buckets;
+    this.level = map.level;
     for (const onMap of this.bucketFollowers) onMap(map);
   }
 

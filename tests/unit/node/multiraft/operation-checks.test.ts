@@ -190,3 +190,12 @@ test('a full disk takes a key fence, and has a logged read sent alone', async (t
   t.is(await outcomeOf(keyFence, full), 'accepted');
   t.is(await outcomeOf({ kind: OperationKind.LoggedGet, callSequence: 1 }, full), OrderRefusal.ReadTooLarge);
 });
+
+test("the node's own client learns of a new feature level before its next write", (t) => {
+  const server = new OperationServer({ options: {} } as OperationServerParts);
+  const levels: unknown[] = [];
+  server.door.followBuckets?.(({ level }) => levels.push(level));
+  const buckets: never[] = [];
+  for (const level of [15, 15, 16]) server.onMap({ buckets, level } as never);
+  t.deepEqual(levels, [15, 16]);
+});

@@ -36,6 +36,6 @@ export type LocalChannel = {
   pacesWrites?(): boolean;
   /** Returns the node's cluster map. */
   readonly map?: () => ClusterMap;
-  /** Calls back with each cluster map of the node in which a bucket has changed. */
+  /** Calls back with each cluster map of the node in which a bucket or the feature level has changed. */
   followBuckets?(onMap: (map: ClusterMap) => void): void;
 };

@@ -3,7 +3,7 @@
  * crash and pause mid-transaction. The result is checked as in chaos runs (`src/harness/chaos/judges/ledger.ts`).
  */
 import { isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
-import { type RingraftClient } from '../../src/client/core/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import type { Coordinator } from '../../src/client/routing/transactions/coordinator.js';
 import type { Submit } from '../../src/client/routing/transactions/steps.js';
@@ -121,17 +121,17 @@ export class TransactionLoad {
     const { coordinator } = Reflect.get(client, 'steps') as { coordinator: Coordinator };
     const parts = Reflect.get(coordinator, 'parts') as { submit: Submit };
     const { submit } = parts;
-    parts.submit = async (operation, timeoutMs) => {
+    parts.submit = async (operation, timeoutMs, scope) => {
       // Delay some decisions until other clients have aborted the transaction.
       const { kind } = decodeStep(operation.value);
       if (kind === StepKind.Decide && this.between(0, 19) === 0) await pause(clock, this.between(400, 900));
       // Leave some keys of committed transactions locked for long enough that reads and splits meet them.
       if (kind === StepKind.Finish && this.between(0, 9) === 0) await pause(clock, this.between(50, 400));
-      if (operation.maxOldValueBytes === 0 || this.between(0, 9) > 0) return submit(operation, timeoutMs);
+      if (operation.maxOldValueBytes === 0 || this.between(0, 9) > 0) return submit(operation, timeoutMs, scope);
       const clientId = Buffer.from(`${name}-${++this.copies}`.padEnd(8).slice(-8));
       const named = operation.clientId.length > 0 ? operation : { ...operation, clientId, sequence: 1 };
       const copy = { ...named };
-      const answered = submit(named, timeoutMs);
+      const answered = submit(named, timeoutMs, scope);
       // Duplicate only requests that succeeded: a request that did not happen has no duplicate in flight.
       const send = (): void => {
         const delayMs = this.pick([0.1, 1, 3, 10, this.between(1, 1500)]);

@@ -7,14 +7,13 @@ const namedTime = /\b(within|gave up after|not connected to NATS for) [\d.]+ ms\
 const usedUpShare = 0.75;
 
 export class CallDeadline {
-  private readonly beganMs: number;
   readonly atMs: number;
 
   constructor(
     private readonly clock: Pick<Clock, 'nowMs'>,
     private readonly timeoutMs: number,
+    private readonly beganMs = clock.nowMs(),
   ) {
-    this.beganMs = clock.nowMs();
     this.atMs = this.beganMs + timeoutMs;
   }
 

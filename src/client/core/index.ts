@@ -112,7 +112,7 @@ export {
   type WriteCondition,
 } from './transactions/request.js';
 export { digestsOf, errorOfOutcome, outcomeOf, transactionResultOf } from './transactions/results.js';
-export { TransactionCall } from './transactions/transaction-call.js';
+export { forwarded, maxPipelinedTransactions, TransactionCall } from './transactions/transaction-call.js';
 export * from './transactions/types.js';
 export { dispatchTo, type Transport } from './transport.js';
 export * from './types.js';

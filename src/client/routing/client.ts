@@ -165,7 +165,17 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const submit = levels.onceKnown('transactions', lead);
     this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
     const endings = () => this.steps.coordinator.endings;
-    this.ending = new Shutdown({ clock, endings, stop: () => this.stop(), bus: options.ownsBus ? bus : undefined });
+    const cancel = (): void => {
+      this.calls.close();
+      transactionCalls.close();
+    };
+    this.ending = new Shutdown({
+      clock,
+      endings,
+      cancel,
+      stop: () => this.stop(),
+      bus: options.ownsBus ? bus : undefined,
+    });
     const scanParts = { ...deps, levels, buckets: this.buckets, onMapDoubted: () => this.doubtMap() };
     this.snapshots = new Snapshots({ ...scanParts, ask: (...all) => this.administration.scanSnapshot(...all) });
     this.scans = new BucketScans({
@@ -183,12 +193,12 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
       replicas.onNewHistory();
       this.pipeline.onNewHistory();
     };
-    const transactions = new Transactions({ ...deps, levels, buckets, timeoutMs, steps: () => this.steps });
-    const transactionCalls = new TransactionCalls({ transactions, checkOpen });
+    const transactions = new Transactions({ ...deps, levels, buckets, order, steps: () => this.steps });
+    const transactionCalls = new TransactionCalls({ clock, transactions, order });
     this.transport = {
       send: (call) => router.send(call),
       sendInOrder: (calls) => new KeyBatch({ clock, router, waits, pipeline, submitter, order }, calls).startRound(),
-      transact: (calls) => void transactionCalls.run(calls),
+      transact: (calls) => transactionCalls.run(calls),
       flush: () => pipeline.untilSent().then(() => bus.flush('client')),
       isConnected: () => bus.isConnected('client'),
     };
@@ -268,7 +278,6 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   }
 
   private stop(): void {
-    this.calls.close();
     this.snapshots.open.releaseAll();
     this.pipeline.close();
     this.replicas.close();

@@ -12,6 +12,8 @@ const maxFinishMs = 300;
 export type ShutdownParts = {
   readonly clock: Clock;
   readonly endings: () => Coordinator['endings'];
+  /** Fails the calls that wait, and the running transactions. */
+  readonly cancel: () => void;
   /** Fails the operations in flight and accepts no new ones. */
   readonly stop: () => void;
   /** The bus to close; undefined if the client does not own it. */
@@ -34,6 +36,7 @@ export class Shutdown {
   }
 
   close(): Promise<void> {
+    this.parts.cancel();
     this.closing ??= this.parts.endings().size === 0 ? this.shutDown() : this.finish();
     return this.closing;
   }
@@ -42,7 +45,11 @@ export class Shutdown {
     const { clock, endings } = this.parts;
     this.isFinishing = true;
     const control = new AbortController();
-    void Promise.all(endings()).then(() => control.abort());
+    // A cancelled attempt ends by starting the release of its locks.
+    const untilReleased = async (): Promise<void> => {
+      while (endings().size > 0) await Promise.all(endings());
+    };
+    void untilReleased().then(() => control.abort());
     await pauseUnlessAborted(clock, maxFinishMs, control.signal);
     this.isFinishing = false;
     await this.shutDown();

@@ -8,6 +8,13 @@ import type { TransactionOptions, TransactionRequest, TransactionResult } from '
 
 const partOverheadBytes = 32;
 
+/** The number of transactions of a batch that are in progress at once, and that one request to a node may carry. */
+export const maxPipelinedTransactions = 128;
+
+/** The internal option with which a node marks the transactions of an application's request. */
+export const forwarded = Symbol('forwarded');
+type Forwardable = { readonly [forwarded]?: { readonly isResent: boolean } };
+
 type Part = { readonly bucket?: string | undefined; readonly key: Key; readonly value?: Key | undefined };
 
 export class TransactionCall extends Call {
@@ -20,7 +27,7 @@ export class TransactionCall extends Call {
   constructor(
     readonly bucket: string,
     readonly request: TransactionRequest,
-    readonly options: TransactionOptions,
+    readonly options: TransactionOptions & Forwardable,
     timeoutMs: number,
     private readonly resolve: (result: TransactionResult) => void,
     protected readonly reject: (error: Error) => void,

@@ -9,16 +9,16 @@
  */
 import type { Clock } from '../../../base/index.js';
 import { keysByName } from '../../../protocol/wire/index.js';
-import { Slots } from '../../core/index.js';
+import type { Execution } from './execution.js';
 import type { ShardPart } from './steps.js';
 
 /** The running transaction then lets the next one start, because it may be waiting for a shard that is down. */
 const maxHoldMs = 500;
 
-type Queue = { readonly slots: Slots; readonly names: readonly string[]; length: number };
+type Queue = { readonly names: readonly string[]; readonly waiting: Set<() => void> };
 
 /** The first part is that of the primary shard, which applies it in one step and locks nothing. */
-const lockedNames = (parts: readonly ShardPart[]): string[] =>
+export const lockedNames = (parts: readonly ShardPart[]): string[] =>
   parts.slice(1).flatMap((part) => [...keysByName(part).keys()]);
 
 export class ContentionQueues {
@@ -31,33 +31,27 @@ export class ContentionQueues {
   }
 
   /** Resolves with a function that must be called when the transaction has ended, or with undefined on timeout. */
-  async enter(parts: readonly ShardPart[], timeoutMs: number): Promise<(() => void) | undefined> {
-    const queue = this.queueOf(lockedNames(parts));
-    queue.length++;
-    let hasSlot = queue.slots.tryTake() || (await queue.slots.wait(this.clock, timeoutMs));
-    if (!hasSlot) {
-      if (--queue.length === 0) this.close(queue);
-      return undefined;
-    }
+  async enter(parts: readonly ShardPart[], execution: Execution, timeoutMs: number): Promise<(() => void) | undefined> {
+    const names = lockedNames(parts);
+    const open = names.map((name) => this.byKey.get(name)).find((each) => each !== undefined);
+    const queue: Queue = open ?? { names, waiting: new Set() };
+    const join = (wake: () => void) => {
+      queue.waiting.add(wake);
+      return () => queue.waiting.delete(wake);
+    };
+    if (open === undefined) for (const name of names) this.byKey.set(name, queue);
+    else if (!(await execution.wait(timeoutMs, join))) return undefined;
+    let hasLeft = false;
     const leave = (hasStalled: boolean): void => {
-      if (!hasSlot) return;
-      hasSlot = false;
+      if (hasLeft) return;
+      hasLeft = true;
       timer.cancel();
-      if (--queue.length === 0 || hasStalled) this.close(queue);
-      queue.slots.release();
+      const [wakeNext] = queue.waiting;
+      if (wakeNext === undefined || hasStalled) this.close(queue);
+      wakeNext?.();
     };
     const timer = this.clock.after(maxHoldMs, () => leave(true));
     return () => leave(false);
-  }
-
-  private queueOf(names: readonly string[]): Queue {
-    for (const name of names) {
-      const open = this.byKey.get(name);
-      if (open !== undefined) return open;
-    }
-    const queue = { slots: new Slots(1), names, length: 0 };
-    for (const name of names) this.byKey.set(name, queue);
-    return queue;
   }
 
   private close(queue: Queue): void {

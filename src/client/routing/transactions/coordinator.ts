@@ -14,8 +14,6 @@ import {
   type Clock,
   emptyBytes,
   isRingraftError,
-  lowest,
-  pause,
   type Random,
   RingraftError,
   type ShardId,
@@ -25,17 +23,17 @@ import { ringHash } from '../../../protocol/ring/index.js';
 import {
   Branch,
   type KeyName,
-  type OperationOutcome,
-  okCode,
   StepKind,
   type TransactionAnswer,
   TransactionStatus,
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
-import { contentionBackoff } from '../../core/index.js';
+import { CallDeadline, contentionBackoff } from '../../core/index.js';
 import type { RoutingTable } from '../routing-table.js';
-import { ContentionQueues } from './contention.js';
+import { ContentionQueues, lockedNames } from './contention.js';
+import { notStarted } from './execution.js';
 import { GateReleases } from './gate-releases.js';
+import { hasValues, notHappened, onlyImpossible, prepareAll, withOthers } from './prepare-phase.js';
 import { type RefusableTransaction, recordedRefusal, unlessRefused } from './recorded-refusals.js';
 import { checkRecordedScope, withScope } from './recorded-scope.js';
 import { StepWindow } from './step-window.js';
@@ -56,10 +54,6 @@ import {
 } from './steps.js';
 import { Turns } from './turns.js';
 
-/** The maximum duration of an attempt. The primary shard remembers an aborted attempt for at least an hour. */
-const maxAttemptMs = 1_800_000;
-/** The tolerated clock skew between leaders. An attempt cannot commit this close to the expiry of one of its keys. */
-const maxSkewMs = 200;
 /**
  * Forget steps, which let the primary shard discard its decisions, are batched because each takes an entry in that
  * shard's log.
@@ -76,13 +70,6 @@ export type CoordinatorParts = {
   readonly newIdentity: () => string;
 };
 
-type Prepared = {
-  readonly hold: boolean;
-  readonly thenOutcomes: readonly OperationOutcome[];
-  readonly elseOutcomes: readonly OperationOutcome[];
-  readonly notAfterMs: number;
-};
-
 type Finished = {
   /** The `home` key of one of the attempts, which routes the Forget step. */
   readonly home: KeyName;
@@ -90,14 +77,17 @@ type Finished = {
   readonly timer: Timer;
 };
 
+/**
+ * Without a response nothing was changed, and another round may follow: at once if the transaction was ahead of an
+ * earlier one of its batch, and after a pause if it lost to another (undefined).
+ */
+type RoundResult = TransactionAnswer | 'outOfOrder' | undefined;
+
 const locked = (): RingraftError =>
   new RingraftError('BUSY', 'other transactions have the keys; nothing was changed', { happened: 'no' });
 
-const notStarted = (): RingraftError =>
-  new RingraftError('TIMEOUT', 'the transaction waited behind others on its shards; raise its timeout');
-
 export class Coordinator {
-  /** The attempts whose decision is still being sent to the other shards. */
+  /** The attempts and turns that may still hold locks. */
   readonly endings = new Set<Promise<unknown>>();
   /** The attempts that all shards have finished, by primary shard. They wait for a Forget step. */
   private readonly finished = new Map<ShardId, Finished>();
@@ -126,8 +116,9 @@ export class Coordinator {
       answer = await this.untilDecided(transaction, request, timeoutMs);
     } catch (error) {
       if (request === undefined || !isRingraftError(error, 'TOO_LARGE')) throw error;
-      answer = await this.recordRefusal(transaction.home, request, error, Math.max(1, deadlineMs - clock.nowMs()));
+      answer = await this.recordRefusal(transaction, request, error, Math.max(1, deadlineMs - clock.nowMs()));
     }
+    transaction.execution.noteResponse(answer);
     checkRecordedScope(answer, transaction);
     return unlessRefused(answer);
   }
@@ -138,7 +129,7 @@ export class Coordinator {
    * records this refusal as the outcome.
    */
   private async recordRefusal(
-    home: KeyName,
+    { home, execution }: RefusableTransaction,
     request: Identity,
     refusal: RingraftError,
     timeoutMs: number,
@@ -149,7 +140,9 @@ export class Coordinator {
       othersHold: true,
       othersThen: [recordedRefusal(0, refusal)],
     };
-    return answerIn(await this.parts.submit(stepOperation(home, step, this.newRequest()), timeoutMs));
+    return answerIn(
+      await this.parts.submit(stepOperation(home, step, this.newRequest()), timeoutMs, execution.preparation),
+    );
   }
 
   private async untilDecided(
@@ -159,47 +152,57 @@ export class Coordinator {
   ): Promise<TransactionAnswer> {
     const { clock, random, routes } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
+    const leftMs = (): number => deadlineMs - clock.nowMs();
+    const { home, execution, member } = transaction;
     const turns = new Turns(this.parts);
     let leaveQueue: (() => void) | undefined;
     try {
       for (let retries = 0; ; retries++) {
         let parts = partsByShard(transaction, routes);
-        if (leaveQueue === undefined && (turns.isNeeded || this.contention.isContended(parts))) {
-          leaveQueue = await this.contention.enter(parts, Math.max(0, deadlineMs - clock.nowMs()));
+        const isContended = leaveQueue !== undefined || turns.isNeeded || this.contention.isContended(parts);
+        if (member !== undefined)
+          await member.beginAttempt({ primary: shardOf(routes, home), locked: lockedNames(parts), isContended });
+        if (leaveQueue === undefined && isContended) {
+          leaveQueue = await this.contention.enter(parts, execution, leftMs());
           if (leaveQueue === undefined) throw locked();
           parts = partsByShard(transaction, routes);
         }
-        const leftMs = deadlineMs - clock.nowMs();
-        if (leftMs <= 0) throw locked();
-        const shards = parts.map((part, at) => shardOf(routes, at === 0 ? transaction.home : keyIn(part)));
-        const answer = await this.window.run(shards, leftMs, (ms) =>
-          this.round(transaction, parts, request, turns, ms),
-        );
-        if (answer === 'late') throw retries === 0 ? notStarted() : locked();
-        if (answer !== undefined) return answer;
-        await pause(clock, contentionBackoff.fullJitterMs(random, retries));
+        const roundMs = leftMs();
+        const shards = parts.map((part, at) => shardOf(routes, at === 0 ? home : keyIn(part)));
+        const round = (ms: number) => this.round(transaction, parts, request, turns, ms);
+        const answer = roundMs > 0 ? await this.window.run(shards, execution, roundMs, round) : 'late';
+        member?.endAttempt();
+        if (answer === 'late') throw retries === 0 && !isContended ? notStarted() : locked();
+        if (answer === 'outOfOrder') retries--;
+        else if (answer !== undefined) return answer;
+        else await execution.wait(Math.min(leftMs(), contentionBackoff.fullJitterMs(random, retries)));
       }
     } finally {
       leaveQueue?.();
     }
   }
 
-  /** Returns undefined if nothing was changed, and the transaction may be retried. */
   private async round(
     transaction: RefusableTransaction,
     parts: readonly ShardPart[],
     request: Identity | undefined,
     turns: Turns,
     timeoutMs: number,
-  ): Promise<TransactionAnswer | undefined> {
-    const { home, maxJsonBytes = 0, commit = this.parts.submit } = transaction;
+  ): Promise<RoundResult> {
+    const { home, maxJsonBytes = 0, commit = this.parts.submit, execution, member } = transaction;
     const [own, ...others] = parts as [ShardPart, ...ShardPart[]];
+    const deadline = new CallDeadline(this.parts.clock, timeoutMs);
     if (others.length > 0 || needsDecision(transaction, request)) {
-      const attempt = (ms: number) => this.attempt(transaction, own, others, request, turns, ms);
-      return turns.isNeeded ? this.inTurn(transaction, request, turns, timeoutMs, attempt) : attempt(timeoutMs);
+      const attempt = (ms: number) => this.delayingClose(this.attempt(transaction, own, others, request, turns, ms));
+      if (turns.isNeeded) return this.delayingClose(this.inTurn(transaction, request, turns, timeoutMs, attempt));
+      if (request === undefined || !execution.isRepeat || others.length === 0) return attempt(timeoutMs);
+      return (await this.recall(transaction, request, timeoutMs)) ?? attempt(deadline.leftMs());
     }
     const step = { kind: StepKind.Transact, ...own, ...transaction.digests, maxJsonBytes };
-    const answer = answerIn(await commit(stepOperation(home, step, request ?? this.identityFor(own)), timeoutMs));
+    const operation = stepOperation(home, step, request ?? this.identityFor(own));
+    if (member !== undefined && !(await member.mayCommit())) return 'outOfOrder';
+    const answer = await execution.commit(commit, operation, deadline.leftMs(), member?.predecessor);
+    if (answer === undefined) return 'outOfOrder';
     // Aborted means that a split has put the keys into different shards.
     return answer.status === TransactionStatus.Aborted ? undefined : answer;
   }
@@ -213,13 +216,13 @@ export class Coordinator {
     request: Identity | undefined,
     turns: Turns,
     timeoutMs: number,
-    attempt: (timeoutMs: number) => Promise<TransactionAnswer | undefined>,
-  ): Promise<TransactionAnswer | undefined> {
+    attempt: (timeoutMs: number) => Promise<RoundResult>,
+  ): Promise<RoundResult> {
     const { clock } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
     try {
       const [turn, recalled] = await Promise.allSettled([
-        turns.take(timeoutMs),
+        turns.take(timeoutMs, transaction.execution.preparation),
         request && this.recall(transaction, request, timeoutMs),
       ]);
       if (recalled.status === 'fulfilled' && recalled.value !== undefined) return recalled.value;
@@ -227,7 +230,7 @@ export class Coordinator {
       if (turn.status === 'rejected' && !isRingraftError(turn.reason, 'TIMEOUT')) throw notHappened(turn.reason);
       return turn.status === 'fulfilled' && turn.value && leftMs > 0 ? await attempt(leftMs) : undefined;
     } finally {
-      this.inBackground(turns.release());
+      void this.delayingClose(turns.release());
     }
   }
 
@@ -237,11 +240,16 @@ export class Coordinator {
     request: Identity,
     timeoutMs: number,
   ): Promise<TransactionAnswer | undefined> {
-    const { home } = transaction;
+    const { home, execution } = transaction;
     const step = { ...this.decisionOf(request), comparisons: [{ ...neverHolds(home), isNeeded: true }] };
     const answer = answerIn(
-      await this.parts.submit(stepOperation(home, step, this.identityFor(transaction)), timeoutMs),
+      await this.parts.submit(
+        stepOperation(home, step, this.identityFor(transaction)),
+        timeoutMs,
+        execution.preparation,
+      ),
     );
+    execution.noteResponse(answer);
     return answer.status === TransactionStatus.Aborted || answer.status === TransactionStatus.Outdated
       ? undefined
       : answer;
@@ -252,10 +260,12 @@ export class Coordinator {
     return { kind: StepKind.Decide, attempt, requestClient: clientId, requestSequence: sequence };
   }
 
-  /** The caller does not wait for locks to be released, but closing the client does. */
-  private inBackground(release: Promise<unknown> | undefined): void {
-    const ending = release?.finally(() => this.endings.delete(ending as Promise<unknown>));
-    if (ending !== undefined) this.endings.add(ending);
+  /** Makes the client's `close` wait for work that holds or releases locks. */
+  private delayingClose<T>(work: Promise<T>): Promise<T> {
+    const remove = (): boolean => this.endings.delete(ending);
+    const ending = work.then(remove, remove);
+    this.endings.add(ending);
+    return work;
   }
 
   private identityFor(part: ShardPart): Identity | undefined {
@@ -266,7 +276,7 @@ export class Coordinator {
     return { clientId: Buffer.from(this.parts.newIdentity(), 'latin1'), sequence: 1 };
   }
 
-  /** Runs one two-phase commit. Returns undefined if the attempt was aborted and may be retried. */
+  /** Runs one two-phase commit. */
   private async attempt(
     transaction: RefusableTransaction,
     own: ShardPart,
@@ -274,21 +284,27 @@ export class Coordinator {
     request: Identity | undefined,
     turns: Turns,
     timeoutMs: number,
-  ): Promise<TransactionAnswer | undefined> {
+  ): Promise<RoundResult> {
     const { home, maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt } = transaction;
-    const { clock } = this.parts;
-    const { commit = this.parts.submit } = transaction;
+    const { clock, submit } = this.parts;
+    const { commit = submit, execution, member } = transaction;
+    execution.scope.check();
     const attempt = Buffer.from(this.parts.newIdentity(), 'latin1');
     const keys = others.flatMap(keysIn);
-    const beganMs = clock.nowMs();
+    const deadline = new CallDeadline(clock, timeoutMs);
     let branch: Branch = Branch.None;
     this.releases.onPrepare(keys);
     try {
-      const prepared = await this.prepare(home, others, attempt, timeoutMs);
-      const leftMs = timeoutMs - (clock.nowMs() - beganMs);
-      if (prepared === 'outdated') return outdated;
+      const prepared = await prepareAll(others, (part) => {
+        const step = { kind: StepKind.Prepare, attempt, home, ...part };
+        return execution.prepare(submit, stepOperation(keyIn(part), step, this.identityFor(part)), timeoutMs);
+      });
+      if (prepared === 'outdated') {
+        // With a receipt this ends the call, although the key may have been changed by a copy of the same request.
+        return (receipt && request && (await this.recall(transaction, request, deadline.leftMs()))) ?? outdated;
+      }
       if ('blocked' in prepared) return turns.noteLoss(prepared.blocked);
-      if (leftMs <= 0) return undefined;
+      if (clock.nowMs() >= deadline.atMs) return undefined;
       const told = request === undefined && !hasValues(prepared) ? onlyImpossible(prepared) : prepared;
       const step = {
         kind: StepKind.Decide,
@@ -304,13 +320,20 @@ export class Coordinator {
         keys,
         maxJsonBytes,
       };
+      const operation = stepOperation(home, step, this.identityFor(own));
+      if (member !== undefined && !(await member.mayCommit())) return 'outOfOrder';
       branch = unknown;
-      const answer = answerIn(await commit(stepOperation(home, step, this.identityFor(own)), leftMs));
+      const answer = await execution.commit(commit, operation, deadline.leftMs(), member?.predecessor);
+      if (answer === undefined) {
+        // A copy of the step may still commit. The next attempt must wait for the abort, or it would meet these locks.
+        branch = await this.settle(home, attempt, deadline.leftMs());
+        return 'outOfOrder';
+      }
       branch = answer.status === TransactionStatus.Done && answer.attempt.equals(attempt) ? answer.branch : Branch.None;
       if (answer.status === TransactionStatus.Aborted) return turns.noteLoss([home]);
       return told === prepared ? answer : withOthers(answer, prepared);
     } finally {
-      this.inBackground(this.end(home, attempt, keys, branch));
+      void this.delayingClose(this.end(home, attempt, keys, branch));
     }
   }
 
@@ -323,44 +346,6 @@ export class Coordinator {
     } catch {
       // The shards resolve the locks themselves.
     }
-  }
-
-  /**
-   * The prepare phase. Returns a key of each shard in which another transaction has a lock, or `outdated` if a required
-   * comparison does not hold. If it rejects, nothing has happened.
-   */
-  private async prepare(
-    home: KeyName,
-    others: readonly ShardPart[],
-    attempt: Buffer,
-    timeoutMs: number,
-  ): Promise<Prepared | 'outdated' | { readonly blocked: readonly KeyName[] }> {
-    const { submit } = this.parts;
-    const asked = others.map(async (part) => {
-      const step = { kind: StepKind.Prepare, attempt, home, ...part };
-      return answerIn(await submit(stepOperation(keyIn(part), step, this.identityFor(part)), timeoutMs));
-    });
-    // Wait for all of them: a step still in flight could lock keys after they were released.
-    const settled = await Promise.allSettled(asked);
-    const answers: TransactionAnswer[] = [];
-    for (const one of settled) {
-      if (one.status === 'rejected') throw notHappened(one.reason);
-      answers.push(one.value);
-    }
-    if (answers.some(({ status }) => status === TransactionStatus.Outdated)) return 'outdated';
-    const blocked = others.filter((_, at) => answers[at]?.status !== TransactionStatus.Prepared).map(keyIn);
-    if (blocked.length > 0) return { blocked };
-    const ends = answers.map(({ expiresAtMs }) => expiresAtMs).filter((endMs) => endMs > 0);
-    return {
-      hold: answers.every(({ holds }) => holds),
-      thenOutcomes: answers.flatMap(({ outcomes }) => outcomes),
-      elseOutcomes: answers.flatMap(({ elseOutcomes }) => elseOutcomes),
-      notAfterMs: Math.min(
-        lowest(answers.map(({ timeMs }) => timeMs)) + maxAttemptMs,
-        lowest(ends) - maxSkewMs,
-        Number.MAX_SAFE_INTEGER,
-      ),
-    };
   }
 
   /** Returns the primary shard's decision, and aborts the attempt if it is undecided. The result is final. */
@@ -427,32 +412,5 @@ const outdated: TransactionAnswer = {
   expiresAtMs: 0,
 };
 
-type OthersOutcomes = Pick<Prepared, 'thenOutcomes' | 'elseOutcomes'>;
-
-const hasValues = ({ thenOutcomes, elseOutcomes }: OthersOutcomes): boolean =>
-  [thenOutcomes, elseOutcomes].some((outcomes) => outcomes.some(({ value }) => value.length > 0));
-
-/**
- * Keeps only the failed outcomes of the other shards, which the primary shard needs for its decision. It would merely
- * store the successful ones on every replica and return them, which only a transaction with a request id needs.
- */
-const onlyImpossible = ({ thenOutcomes, elseOutcomes }: OthersOutcomes): OthersOutcomes => ({
-  thenOutcomes: thenOutcomes.filter(({ code }) => code !== okCode),
-  elseOutcomes: elseOutcomes.filter(({ code }) => code !== okCode),
-});
-
-/** Adds the outcomes that `onlyImpossible` withheld to the primary shard's response. */
-function withOthers(answer: TransactionAnswer, { thenOutcomes, elseOutcomes }: OthersOutcomes): TransactionAnswer {
-  if (answer.status !== TransactionStatus.Done) return answer;
-  const others = answer.branch === Branch.Then ? thenOutcomes : elseOutcomes;
-  return { ...answer, outcomes: [...answer.outcomes, ...others] };
-}
-
 /** The Decide step was sent, and its result is not known. */
 const unknown = -1 as Branch;
-
-/** Sets `happened: 'no'` on the error of a step before the decision. */
-function notHappened(error: unknown): unknown {
-  if (!isRingraftError(error) || error.happened === 'no') return error;
-  return new RingraftError(error.code, error.message, { happened: 'no', fields: error.fields, cause: error });
-}

@@ -12,8 +12,10 @@ import {
   TransactionStatus,
 } from '../../../protocol/wire/index.js';
 import type { KnownTransaction } from '../../core/index.js';
+import type { Execution } from './execution.js';
 import type { Scoped } from './recorded-scope.js';
 import type { Submit } from './steps.js';
+import type { BatchMember } from './transaction-batch.js';
 
 /** A branch that has a refusal is impossible: if the comparisons choose it, nothing is changed. */
 export type RefusableTransaction = KnownTransaction &
@@ -22,6 +24,9 @@ export type RefusableTransaction = KnownTransaction &
     readonly elseRefusals?: readonly OperationOutcome[];
     /** Sends the step that commits the transaction, in place of the coordinator's own `submit`. */
     readonly commit?: Submit | undefined;
+    readonly execution: Execution;
+    /** Its place in a batch, if it is in one. */
+    readonly member?: BatchMember | undefined;
   };
 
 /** `place` is the position of the refused operation in its branch. */

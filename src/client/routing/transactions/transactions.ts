@@ -1,51 +1,42 @@
-/** Implements `transact`: validates the request, resolves its buckets, runs the coordinator and builds the result. */
-import {
-  type Clock,
-  checkedOptions,
-  type Feature,
-  pause,
-  type Random,
-  RingraftError,
-  supports,
-} from '../../../base/index.js';
+/** Implements `transact`: resolves the request's buckets, runs the coordinator and builds the result. */
+import { type Clock, type Feature, type Random, RingraftError, supports } from '../../../base/index.js';
 import {
   type KeyName,
   levelOf,
   type MapBucket,
+  OperationKind,
   scopeOfKeys,
   scopeText,
   type TransactionAnswer,
-  type TransactionScope,
   TransactionStatus,
 } from '../../../protocol/wire/index.js';
-import type { TransactionOptions, TransactionRequest, TransactionResult } from '../../core/index.js';
+import type { TransactionCall, TransactionRequest, TransactionResult } from '../../core/index.js';
 import {
   type BucketOf,
   CallDeadline,
-  checkTransaction,
   conditionsOf,
   contentionBackoff,
   digestsOf,
   identityOf,
   isGone,
-  type KnownTransaction,
   keepsTtl,
   knownTransaction,
   namedKeys,
   readOperation,
-  transactionOptions,
   transactionResultOf,
   type WriteCondition,
 } from '../../core/index.js';
-import type { BucketNames } from '../bucket-names.js';
+import { type BucketNames, mapFreshMs } from '../bucket-names.js';
+import type { CallOrdering } from '../call-order.js';
+import { newClientId } from '../client-id.js';
 import { type LevelWait, lacksLevel } from '../feature-gates.js';
 import type { RoutingTable } from '../routing-table.js';
-import { isUnlookedForIn } from '../unique/writes.js';
 import type { BoundSteps } from './bound-steps.js';
 import { assuming, type FailedCondition, failedConditions } from './conditions.js';
+import { type Execution, isUnlookedForIn } from './execution.js';
 import type { RefusableTransaction } from './recorded-refusals.js';
-import type { Scoped } from './recorded-scope.js';
 import type { Identity } from './steps.js';
+import type { BatchMember } from './transaction-batch.js';
 
 export type TransactionsParts = {
   readonly clock: Clock;
@@ -58,34 +49,22 @@ export type TransactionsParts = {
    * bootstrap of the cluster.
    */
   readonly steps: () => BoundSteps;
-  readonly timeoutMs: number;
+  readonly order: CallOrdering;
 };
 
 type FoundBuckets = ReadonlyMap<string, MapBucket>;
-type Attempt = {
-  readonly requestId: string | undefined;
-  readonly timeoutMs: number;
-  readonly maxJsonBytes: number;
-  readonly scoped: Scoped & Pick<KnownTransaction, 'digests'>;
-};
+type Context = Pick<RefusableTransaction, 'scope' | 'allowed' | 'digests' | 'execution' | 'member'>;
 
 const scopeWaitMs = 500;
 
 export class Transactions {
   constructor(private readonly parts: TransactionsParts) {}
 
-  async run(
-    bucket: string,
-    request: TransactionRequest,
-    options: TransactionOptions,
-    maxJsonBytes: number,
-    allowed: TransactionScope | undefined,
-  ): Promise<TransactionResult> {
-    const given = checkedOptions(options, transactionOptions);
-    const { requestId } = given;
-    const timeoutMs = given.timeoutMs ?? this.parts.timeoutMs;
-    checkTransaction(request, requestId);
-    const deadline = new CallDeadline(this.parts.clock, timeoutMs);
+  async run(call: TransactionCall, execution: Execution, member: BatchMember | undefined): Promise<TransactionResult> {
+    const { bucket, request, allowed } = call;
+    const { requestId } = call.options;
+    const deadline = new CallDeadline(this.parts.clock, call.timeoutMs, call.deadlineMs - call.timeoutMs);
+    const timeoutMs = deadline.leftMs();
     if (!this.supports('transactions')) await this.untilKnown('for transactions', 'transactions', timeoutMs);
     if (!this.supports('keptTtls') && (request.do?.some(keepsTtl) || request.else?.some(keepsTtl))) {
       await this.untilKnown('for keepTtl', 'keptTtls', timeoutMs);
@@ -95,11 +74,13 @@ export class Transactions {
       const what = "for an application's transaction over several buckets";
       await this.untilKnown(what, 'scopedTransactions', Math.min(timeoutMs, scopeWaitMs));
     }
-    const found = await this.findBuckets(bucket, request);
+    const found = await this.bucketsInTime(call, execution);
     const hasScope = found.size > 1 && requestId !== undefined && this.supports('scopedTransactions');
     // The attempts that share a receipt may name different keys, and have no results.
-    const digests = requestId === undefined || request.receipt ? undefined : digestsOf({ bucket, request });
-    const scoped = {
+    const digests = requestId === undefined || request.receipt ? undefined : digestsOf(call);
+    const context = {
+      execution,
+      member,
       ...(digests && this.supports('branchDigests') && { digests }),
       ...(hasScope && { scope: scopeText(scopeOfKeys(namedKeys(request, bucket))) }),
       ...(allowed && { allowed }),
@@ -107,17 +88,13 @@ export class Transactions {
     const attempt = async (buckets: FoundBuckets): Promise<TransactionResult> => {
       for (const one of buckets.values()) this.parts.buckets.checkHistory(one);
       const bucketOf: BucketOf = (name = bucket) => buckets.get(name) as MapBucket;
-      return transactionResultOf(
-        await this.runIn(bucketOf, request, { requestId, timeoutMs, maxJsonBytes, scoped }).catch(deadline.rethrow),
-        { bucket, request },
-        digests,
-      );
+      return transactionResultOf(await this.runIn(bucketOf, call, context).catch(deadline.rethrow), call, digests);
     };
     try {
       return await attempt(found);
     } catch (error) {
       if (!isGone(error) || !(await this.isAnyMadeAgain(found))) throw error;
-      return attempt(await this.findBuckets(bucket, request));
+      return attempt(await this.bucketsInTime(call, execution));
     }
   }
 
@@ -127,23 +104,30 @@ export class Transactions {
     return [...found.values()].some((bucket) => !buckets.isSame(bucket, buckets.known(bucket.name) ?? bucket));
   }
 
-  private async runIn(
-    bucketOf: BucketOf,
-    request: TransactionRequest,
-    { requestId, timeoutMs, maxJsonBytes, scoped }: Attempt,
-  ): Promise<TransactionAnswer> {
+  private async runIn(bucketOf: BucketOf, call: TransactionCall, context: Context): Promise<TransactionAnswer> {
+    const { request, maxJsonBytes } = call;
+    const { execution, member } = context;
+    const leftMs = (): number => call.deadlineMs - this.parts.clock.nowMs();
     const steps = this.parts.steps();
     const conditions = conditionsOf(request, bucketOf);
     // Required comparisons have the same feature level as unique indexes.
     if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
-      await this.untilKnown('for conditions and receipts in transactions', 'uniqueIndexes', timeoutMs);
+      await this.untilKnown('for conditions and receipts in transactions', 'uniqueIndexes', leftMs());
     }
     const limit = this.supports('jsonLimits') ? { maxJsonBytes } : {};
-    const transaction = { ...knownTransaction(request, bucketOf), ...limit, ...scoped };
-    const identity = requestId === undefined ? undefined : identityOf(requestId);
+    const transaction = { ...knownTransaction(request, bucketOf), ...limit, ...context };
+    const written = [...transaction.thenDo, ...transaction.elseDo].filter(({ kind }) => kind !== OperationKind.Get);
+    if (member !== undefined) member.written = written;
+    else if (call.needsFence) await this.parts.order.fence(written, call, Math.max(1, leftMs()), execution.preparation);
+    const { requestId } = call.options;
+    const identity = requestId === undefined ? member && this.newIdentity() : identityOf(requestId);
     return conditions.length === 0
-      ? this.decide(steps, transaction, identity, timeoutMs)
-      : this.decideWith(steps, conditions, transaction, identity, timeoutMs);
+      ? this.decide(steps, transaction, identity, leftMs())
+      : this.decideWith(steps, conditions, transaction, identity, leftMs());
+  }
+
+  private newIdentity(): Identity {
+    return { clientId: Buffer.from(newClientId(this.parts.random), 'latin1'), sequence: 1 };
   }
 
   private async decide(
@@ -158,7 +142,10 @@ export class Transactions {
     return isUnlookedForIn(first) ? unique.run(transaction, identity, deadlineMs - clock.nowMs()) : first;
   }
 
-  /** The first round assumes that all conditions hold, so a transaction that succeeds needs no prior reads. */
+  /**
+   * The first round assumes that all conditions hold, so a transaction that succeeds needs no prior reads. In a batch
+   * the keys are read first, because a wrong assumption would delay all later members.
+   */
   private async decideWith(
     steps: BoundSteps,
     conditions: readonly WriteCondition[],
@@ -173,13 +160,15 @@ export class Transactions {
       if (left > 0) return left;
       throw new RingraftError('BUSY', 'the keys of the conditions change again and again; nothing was changed');
     };
+    const { execution, member } = transaction;
     const read = async ({ bucketId, key }: KeyName) =>
-      steps.submit(readOperation(bucketId, key, { consistency: 'linearizable' }), leftMs());
-    for (let retries = 0, failed: readonly FailedCondition[] = []; ; retries++) {
+      steps.submit(readOperation(bucketId, key, { consistency: 'linearizable' }), leftMs(), execution.preparation);
+    let failed = member === undefined ? [] : await failedConditions(conditions, read);
+    for (let retries = 0; ; retries++) {
       const answer = await this.decide(steps, assuming(transaction, conditions, failed), identity, leftMs());
       if (answer.status !== TransactionStatus.Outdated) return answer;
       const assumed = failed;
-      await pause(clock, contentionBackoff.fullJitterMs(random, retries));
+      if (member === undefined || retries > 0) await execution.wait(contentionBackoff.fullJitterMs(random, retries));
       failed = await failedConditions(conditions, read);
       // With a receipt, the caller's own comparisons are required too. If the assumptions about the conditions still
       // hold, one of the caller's comparisons has failed.
@@ -195,6 +184,15 @@ export class Transactions {
   private async untilKnown(what: string, feature: Feature, timeoutMs: number): Promise<void> {
     await this.parts.levels.until(feature, timeoutMs);
     if (!this.supports(feature)) throw lacksLevel(what, feature, levelOf(this.parts.routes.map));
+  }
+
+  /** A call with little time still waits for one fresh map, so that it learns whether a bucket exists. */
+  private async bucketsInTime(call: TransactionCall, execution: Execution): Promise<FoundBuckets> {
+    const { buckets, clock } = this.parts;
+    const found = this.findBuckets(call.bucket, call.request);
+    if (call.access.every(({ bucket }) => buckets.known(bucket) !== undefined)) return found;
+    if (await execution.waitFor(found, Math.max(4 * mapFreshMs, call.deadlineMs - clock.nowMs()))) return found;
+    throw new RingraftError('UNREACHABLE', `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`);
   }
 
   private async findBuckets(bucket: string, request: TransactionRequest): Promise<FoundBuckets> {

@@ -17,6 +17,7 @@ import {
   StepKind,
   TransactionStatus,
 } from '../../../protocol/wire/index.js';
+import type { CallScope } from '../call-scope.js';
 import type { RoutingTable } from '../routing-table.js';
 import { answerIn, finishTimeoutMs, neverHolds, type Submit, shardOf, stepOperation } from './steps.js';
 
@@ -51,7 +52,7 @@ export class Turns {
   }
 
   /** Returns false if another transaction has the turn. `release` must follow, also after an error. */
-  async take(timeoutMs: number): Promise<boolean> {
+  async take(timeoutMs: number, scope: CallScope): Promise<boolean> {
     const { routes, submit, newIdentity } = this.parts;
     if (this.contended === undefined) return true;
     this.contended.key ??= turnKeyOf(routes, this.contended.shard);
@@ -60,7 +61,7 @@ export class Turns {
     const step = { kind: StepKind.Prepare, attempt, home: key, comparisons: [neverHolds(key)] };
     this.held = { key, attempt };
     try {
-      if (answerIn(await submit(stepOperation(key, step), timeoutMs)).status === TransactionStatus.Prepared)
+      if (answerIn(await submit(stepOperation(key, step), timeoutMs, scope)).status === TransactionStatus.Prepared)
         return true;
     } catch (error) {
       // A cluster whose configuration once gave a bucket the id of the gates has no internal keys.
@@ -72,12 +73,12 @@ export class Turns {
   }
 
   /** Releases the turn, if one is held. Never rejects: the shard releases it otherwise. */
-  release(): Promise<unknown> | undefined {
-    if (this.held === undefined) return undefined;
+  async release(): Promise<void> {
+    if (this.held === undefined) return;
     const { key, attempt } = this.held;
     this.held = undefined;
     const step = stepOperation(key, { kind: StepKind.Finish, attempt, keys: [key], branch: Branch.None });
-    return (async () => this.parts.submit(step, finishTimeoutMs))().catch(() => {});
+    await (async () => this.parts.submit(step, finishTimeoutMs))().catch(() => {});
   }
 }
 

@@ -2,14 +2,13 @@
  * Writes that add a value to a unique index. A shard refuses them as plain writes, so they run as transactions that
  * first look the value up.
  */
-import { type Clock, emptyBytes, isRingraftError, pause, type Random, RingraftError } from '../../../base/index.js';
+import { type Clock, emptyBytes, isRingraftError, type Random, RingraftError } from '../../../base/index.js';
 import {
   Branch,
   blankResult,
   ComparedPart,
   type Comparison,
   ConditionKind,
-  codeNumber,
   codeOf,
   nameOf,
   type Operation,
@@ -29,13 +28,13 @@ import { conflictAt } from '../operation-errors.js';
 import type { OperationPipeline } from '../operation-pipeline.js';
 import type { PendingOperation } from '../pending-operation.js';
 import type { Coordinator } from '../transactions/coordinator.js';
+import { Execution, isUnlookedForIn } from '../transactions/execution.js';
 import type { RefusableTransaction } from '../transactions/recorded-refusals.js';
 import type { Identity, Submit } from '../transactions/steps.js';
 import { type CheckedTransaction, type CheckOptions, revisionIs, type UniqueChecks } from './checks.js';
 import { NewValueForecast } from './forecast.js';
 import { nextIdentity } from './identity.js';
 
-const refusedCode = codeNumber('NOT_UNIQUE');
 /**
  * The share of its timeout that a put may spend on a speculative check. A check needs every shard, while a put that
  * keeps its values needs only one.
@@ -56,10 +55,6 @@ export type UniqueWritesParts = {
 /** Whether a shard refused the write because it has not had a uniqueness check. */
 export const isUnlookedFor = (error: unknown): error is RingraftError =>
   isRingraftError(error, 'NOT_UNIQUE') && error.fields.index === undefined;
-
-/** Like `isUnlookedFor`, for an operation of a transaction. */
-export const isUnlookedForIn = ({ status, outcomes }: TransactionAnswer): boolean =>
-  status === TransactionStatus.Impossible && outcomes[0]?.code === refusedCode;
 
 type Pipeline = Pick<OperationPipeline, 'submit'>;
 
@@ -95,6 +90,7 @@ export class UniqueWrites {
     const hasNeeds = asked.comparisons.some(({ isNeeded }) => isNeeded);
     for (let retries = 0; ; retries++) {
       this.parts.checkHistory();
+      asked.execution.scope.check();
       const checked = await this.check(asked, { timeoutMs: leftMs(), mayBeStale: retries === 0 && !hasNeeds });
       const answer = checked && (await coordinator.run(checked, name, leftMs()));
       if (answer === undefined || isUnlookedForIn(answer)) {
@@ -104,7 +100,7 @@ export class UniqueWrites {
         if (answer !== undefined) name &&= nextIdentity(name);
         await maps.fetch(leftMs());
       } else if (answer.status !== TransactionStatus.Outdated || hasNeeds) return answer;
-      await pause(clock, contentionBackoff.fullJitterMs(random, retries));
+      await asked.execution.wait(contentionBackoff.fullJitterMs(random, retries));
     }
   }
 
@@ -124,14 +120,13 @@ export class UniqueWrites {
 
   /** Runs a refused put, increment or append as a transaction with a uniqueness check. */
   async write(operation: Operation, deadlineMs: number, commit?: Submit, scope?: CallScope): Promise<OperationResult> {
-    if (scope !== undefined) scope.happened = 'unknown';
     const { kind, bucketId, lease, clientId, sequence } = operation;
     if (lease !== undefined) {
       const message = 'a key that hangs on a lease brings in no value that may exist once: put it without the lease';
       throw new RingraftError('BAD_REQUEST', message);
     }
     const identity = clientId.length === 0 ? undefined : { clientId, sequence };
-    const transaction = { ...transactionOf(operation), commit };
+    const transaction = { ...transactionOf(operation, this.parts.clock, scope), commit };
     const result = resultOf(await this.run(transaction, identity, deadlineMs - this.parts.clock.nowMs()));
     if (kind === OperationKind.Put) this.forecast.noteNewValue(bucketId);
     return result;
@@ -174,9 +169,10 @@ export class UniqueWrites {
     const name = nameOf(operation);
     this.checking.set(name, pending);
     const options = { timeoutMs: aheadPart * (deadlineMs - this.parts.clock.nowMs()), mayBeStale: true };
+    const transaction = transactionOf(operation, this.parts.clock, pending.sink.scope);
     // The speculative check changes nothing, so its error is ignored. If the put needs a check, the shard refuses it,
     // and the regular check reports a lasting failure.
-    const checked = await this.parts.checks.check(transactionOf(operation), options).catch(() => undefined);
+    const checked = await this.parts.checks.check(transaction, options).catch(() => undefined);
     if (checked?.hasNewValues !== true) this.forecast.noteMiss(operation.bucketId);
     if (this.checking.get(name) !== pending) return;
     this.checking.delete(name);
@@ -209,13 +205,17 @@ export class UniqueWrites {
 
 const readPlace = 1;
 
-function transactionOf(operation: Operation): RefusableTransaction {
-  const { kind, bucketId, key, value, ttlMs } = operation;
+function transactionOf(operation: Operation, clock: Clock, scope: CallScope | undefined): RefusableTransaction {
+  const { kind, bucketId, key, value, ttlMs, writer, callSequence } = operation;
+  const execution = new Execution(clock, scope, (step) => {
+    if (callSequence !== undefined) step.callSequence = callSequence;
+    if (writer !== undefined) step.writer = writer;
+  });
   const write: TransactionOperation = { kind, bucketId, key, value, ttlMs, place: 0, maxValueBytes: 0, maxVersions: 0 };
   const comparisons = conditionOf(operation);
   const read = { ...write, kind: OperationKind.Get, value: emptyBytes, ttlMs: 0, place: readPlace };
   const thenDo = [operation.keepsTtl === true ? { ...write, keepsTtl: true } : write];
-  return { comparisons, thenDo, elseDo: comparisons.length === 0 ? [] : [read], home: { bucketId, key } };
+  return { comparisons, thenDo, elseDo: comparisons.length === 0 ? [] : [read], home: { bucketId, key }, execution };
 }
 
 /** Converts the transaction's response into the result or error of the plain write. */

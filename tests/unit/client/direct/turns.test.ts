@@ -2,6 +2,7 @@
 import test from '#ava';
 import { bucketId, emptyBytes, newestFeatureLevel, systemClock, systemRandom } from '../../../../src/base/index.js';
 import { Coordinator } from '../../../../src/client/routing/transactions/coordinator.js';
+import { Execution } from '../../../../src/client/routing/transactions/execution.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
   Branch,
@@ -34,6 +35,7 @@ async function recallOf(kind: OperationKind): Promise<Operation | undefined> {
   const home = { bucketId: bucketId(1), key: Buffer.from('a') };
   const transaction = {
     ...{ home, comparisons: [], thenDo: [{ ...home, kind, value: emptyBytes, ttlMs: 0, place: 0 }], elseDo: [] },
+    execution: new Execution(systemClock),
     receipt: { place: 1, code: okCode, revision: 0, found: true, value: emptyBytes },
   };
   const request = { clientId: Buffer.from('request1'), sequence: 1 };

@@ -1,0 +1,64 @@
+/**
+ * Decides where a node stops in a batch of transactions that came in one request. The others fail with BUSY, and the
+ * client sends them again.
+ *
+ * Invariants:
+ * 1. No transaction commits after one whose outcome is not stored. A resent request would run that one again, out of
+ *    order.
+ * 2. An outcome does not wait long for the response, so a client does not resend a batch that makes progress.
+ */
+import { type Clock, RingraftError, type Timer } from '../../../base/index.js';
+import type { BatchMember } from './transaction-batch.js';
+
+/** After this time, only the attempts that have begun are completed. */
+const sliceMs = 200;
+/** The maximum time from the first outcome to the response. */
+const maxHoldMs = 500;
+
+const stoppedBefore = 'the node stopped before this transaction of the batch; send it again';
+
+export class ForwardedBatch {
+  private readonly members: BatchMember[] = [];
+  private readonly beganMs: number;
+  private open = 0;
+  private dueMs = Number.POSITIVE_INFINITY;
+  private timer: Timer | undefined;
+  private isStopping = false;
+
+  constructor(private readonly clock: Clock) {
+    this.beganMs = clock.nowMs();
+  }
+
+  /** Returns the function to call when the member has ended. */
+  add(member: BatchMember): (isStored: boolean) => void {
+    const next = this.members.push(member);
+    this.open++;
+    return (isStored) => {
+      if (--this.open === 0) this.timer?.cancel();
+      else if (!this.isStopping) this.onEnded(member, next, isStored);
+    };
+  }
+
+  private onEnded({ call }: BatchMember, next: number, isStored: boolean): void {
+    const nowMs = this.clock.nowMs();
+    const dueMs = Math.min(nowMs + maxHoldMs, call.deadlineMs);
+    if (dueMs < this.dueMs) {
+      this.dueMs = dueMs;
+      this.timer?.cancel();
+      this.timer = this.clock.after(Math.max(0, dueMs - nowMs), () => this.stopAt(0));
+    }
+    if (!isStored || (nowMs - this.beganMs >= sliceMs && this.members[next]?.phase === 'planned')) this.stopAt(next);
+  }
+
+  private stopAt(first: number): void {
+    const errors = {
+      no: new RingraftError('BUSY', stoppedBefore),
+      unknown: new RingraftError('BUSY', stoppedBefore, { happened: 'unknown' }),
+    };
+    this.isStopping = true;
+    for (const { call, phase } of this.members.slice(first)) {
+      if (phase !== 'ended') call.fail(errors[call.attempt?.cancel() ?? 'no']);
+    }
+    this.isStopping = false;
+  }
+}

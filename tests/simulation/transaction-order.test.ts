@@ -1,0 +1,225 @@
+/**
+ * Goal: transactions that overlap with other calls keep their order and their speed, and stop when they are given up.
+ * Method: scenarios on a simulated node, whose network holds chosen messages back and delivers them later.
+ */
+import test from '#ava';
+import { pause } from '../../src/base/index.js';
+import { decodeOperationBatch, decodeStep, OperationKind, StepKind } from '../../src/protocol/wire/index.js';
+import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
+import type { Passage } from './network.js';
+import { serve } from './scenario-service.js';
+import { createUniqueIndex, type Door, doorOf, ending, story } from './transaction-stories.js';
+
+const oneNode = { founders: 1, replication: 1, shards: 4, seeds: [1] };
+const upTo = (length: number): number[] => Array.from({ length }, (_, at) => at + 1);
+
+const increment = ({ bucket }: Door, keys: Iterable<string>) =>
+  [...keys].reduce((transaction, key) => transaction.incr(key), bucket.transaction());
+
+/** The kinds of the transaction steps in a message of the direct client. */
+function stepsIn({ lane, message }: Passage): StepKind[] {
+  try {
+    const operations = lane === 'client' ? decodeOperationBatch(message.payload).operations : [];
+    return operations
+      .filter(({ kind }) => kind === OperationKind.Transaction)
+      .map(({ value }) => decodeStep(value).kind);
+  } catch {
+    return [];
+  }
+}
+
+const isRequest = ({ message }: Passage): boolean => message.subject.startsWith('kv.txn');
+const isOfTransaction = (passage: Passage): boolean => isRequest(passage) || stepsIn(passage).length > 0;
+
+/** Holds the chosen messages back until `stop`. `deliver` then sends them in their order. */
+function holdBack({ cluster: { network }, client }: ClusterScenario, isHeld: (passage: Passage) => boolean) {
+  const held: Passage[] = [];
+  network.watch = (passage) => !(isHeld(passage) && held.push(passage));
+  const stop = (): void => {
+    network.watch = () => true;
+  };
+  const deliver = async (): Promise<void> => {
+    const bus = network.connect('late', client.life);
+    stop();
+    for (const { message } of held) {
+      bus.publish('client', message.subject, message.payload, {
+        replyTo: bus.newInbox(),
+        headers: message.headers ?? {},
+      });
+      await pause(client.life.clock, 100);
+    }
+  };
+  const untilHeld = async (): Promise<void> => {
+    while (held.length === 0) await pause(client.life.clock, 0.1);
+  };
+  return { held, stop, deliver, untilHeld };
+}
+
+const lockCount = (s: ClusterScenario): number =>
+  s.map.shards.flatMap(({ id }) => [...(s.node('n1').store?.transactionsIn(id).locks ?? [])]).length;
+
+story('a burst on one key commits in order, in far fewer round trips than it has transactions', async (t, door) => {
+  door.s.cluster.network.distanceMs = () => 50;
+  for (const tag of ['{t}', '']) {
+    const add = (at: number) => increment(door, [`${tag}total`, `${tag}order${at}`]).run({ timeout: 3000 });
+    const done = await Promise.all(upTo(200).map(add));
+    t.deepEqual(
+      done.map(({ results }) => results[0]?.number),
+      upTo(200),
+    );
+  }
+});
+
+story('a burst keeps its order through conditions, unique values, refusals and lost messages', async (t, door) => {
+  const { s, bucket, values } = door;
+  await createUniqueIndex(door);
+  await bucket.put('text', 'no number');
+  const add = (at: number) => {
+    const transaction = increment(door, at % 7 === 0 ? 'ab' : '').incr('total');
+    if (at % 5 === 0) transaction.incr('text');
+    if (at % 5 === 1) transaction.put(`user${at}`, { email: `${at}` });
+    if (at % 5 === 2) transaction.put(`seat${Math.floor(at / 10)}`, at, { ifAbsent: true });
+    return transaction.run({ timeout: 50_000 }).then(
+      ({ results }) => results.find(({ key }) => key === 'total')?.number,
+      ({ code }) => code,
+    );
+  };
+  let total = 0;
+  const expected = upTo(40).map((at) => ({ 0: 'BAD_REQUEST', 5: 'BAD_REQUEST', 7: 'CONFLICT' })[at % 10] ?? ++total);
+  let messages = 0;
+  s.cluster.network.watch = () => ![4, 5, 11, 24, 41].includes(++messages);
+  t.deepEqual(await Promise.all(upTo(40).map(add)), expected);
+  t.deepEqual(await values('total'), [total]);
+});
+
+story('getTogether sees the writes that were called before it, and no later ones', async (t, door) => {
+  const { bucket } = door;
+  const calls = upTo(3).map(async () => {
+    const [, , entries] = await Promise.all([
+      increment(door, 'ab').run(),
+      bucket.incr('c'),
+      bucket.getTogether([...'abcde']),
+    ]);
+    return entries.map((entry) => entry?.value).join();
+  });
+  t.deepEqual(await Promise.all(calls), ['1,1,1,,', '2,2,2,,', '3,3,3,,']);
+});
+
+story('a write or transaction that timed out does not land after a later one', async (t, door) => {
+  const { s, bucket, values } = door;
+  const timeout = 200;
+  const put = (key: string, value: string) => bucket.put(key, value, { timeout });
+  const commit = (key: string, value: string) =>
+    increment(door, [`${key}n`])
+      .put(key, value)
+      .run({ timeout });
+  for (const [at, [first, second]] of (
+    [
+      [commit, put],
+      [put, commit],
+      [commit, commit],
+    ] as const
+  ).entries()) {
+    const late = holdBack(s, ({ message }) => message.payload.includes('stale'));
+    t.like(await ending(() => first(`{${at}}`, 'stale')), { code: 'TIMEOUT', happened: 'unknown' });
+    await second(`{${at}}`, 'fresh');
+    await late.deliver();
+    t.deepEqual(await values(`{${at}}`), ['fresh']);
+  }
+});
+
+story('a transaction that is aborted in a batch is neither resent nor applied after the others', async (t, door) => {
+  const { s, bucket, values } = door;
+  const control = new AbortController();
+  const commit = (value: string, signal?: AbortSignal) =>
+    ending(() => bucket.transaction().put('a', value).run({ signal }));
+  const late = holdBack(s, ({ message }) => message.payload.includes('stale'));
+  const calls = Promise.all([commit('alone'), commit('first'), commit('stale', control.signal), commit('fresh')]);
+  await late.untilHeld();
+  control.abort();
+  t.like(await calls, [{ succeeded: true }, { succeeded: true }, { happened: 'unknown' }, { succeeded: true }]);
+  t.is(late.held.length, 1);
+  await late.deliver();
+  t.deepEqual(await values('a'), ['fresh']);
+});
+
+story('calls that are aborted while they wait for their key send nothing', async (t, door) => {
+  const { s, bucket, clock, transact, values } = door;
+  const control = new AbortController();
+  const { signal } = control;
+  const late = holdBack(s, isOfTransaction);
+  const first = increment(door, 'a').run();
+  const waiting = [
+    ending(() => increment(door, 'ab').run({ signal })),
+    ending(() => transact(async (tx) => tx.put(bucket, 'a', 7), { signal })),
+    ending(() => bucket.getTogether(['a', 'b'], { signal })),
+  ];
+  await pause(clock, 10);
+  control.abort();
+  for (const call of waiting) t.like(await call, { code: 'CLOSED', happened: 'no' });
+  late.stop();
+  await first;
+  t.deepEqual(await values('a', 'b'), [1, undefined]);
+});
+
+for (const how of ['aborted', 'closed'] as const) {
+  test(
+    `a transaction that is ${how} after its prepare steps does not commit, and releases its locks`,
+    clusterScenario(oneNode, async (t, s) => {
+      await s.begin();
+      const other = s.newClient(7);
+      await s.wait(other.connect());
+      const control = new AbortController();
+      const steps = new Set<StepKind>();
+      s.cluster.network.distanceMs = () => 10;
+      s.cluster.network.watch = (passage) => stepsIn(passage).every((kind) => steps.add(kind));
+      const call = ending(() => increment(doorOf(s, other.raw), 'abcd').run({ signal: control.signal }));
+      while (lockCount(s) === 0) await s.run(1);
+      if (how === 'aborted') control.abort();
+      else void other.raw.close();
+      t.like(await s.wait(call), { code: 'CLOSED', happened: 'no' });
+      await s.until(() => lockCount(s) === 0, 200, 'the locks are released');
+      t.deepEqual([...steps], [StepKind.Prepare, StepKind.Finish]);
+    }),
+  );
+}
+
+test(
+  'a write of a unique value that timed out does not land after a later write',
+  clusterScenario(oneNode, async (t, s) => {
+    await s.begin();
+    const door = doorOf(s, s.client.raw);
+    await s.wait(createUniqueIndex(door));
+    const late = holdBack(s, (passage) => stepsIn(passage).some((kind) => kind !== StepKind.Prepare));
+    t.like(await s.wait(ending(() => door.bucket.put('a', { email: 'a' }, { timeout: 100 }))), { happened: 'unknown' });
+    await s.run(20);
+    await s.wait(door.bucket.put('a', 'fresh'));
+    await s.wait(late.deliver());
+    t.deepEqual(await s.wait(door.values('a')), ['fresh']);
+  }),
+);
+
+test(
+  'copies of a request on one node neither compete with it nor report that it has not happened',
+  clusterScenario({ ...oneNode, founders: 3 }, async (t, s) => {
+    await s.begin();
+    const door = doorOf(s, await serve(s, s.node('n1')));
+    let prepares = 0;
+    s.cluster.network.distanceMs = () => 20;
+    s.cluster.network.watch = (passage) => {
+      prepares += stepsIn(passage).filter((kind) => kind === StepKind.Prepare).length;
+      return true;
+    };
+    const send = (requestId: string, timeout: number) =>
+      ending(() => increment(door, 'abcdef').run({ requestId, timeout }));
+    await s.wait(send('alone', 5000));
+    const ofOne = prepares;
+    await s.run(500);
+    const [first, hasty, ...others] = await s.wait(
+      Promise.all([5000, 5, 5000, 5000].map((timeout) => send('id', timeout))),
+    );
+    t.like(hasty, { code: 'TIMEOUT', happened: 'unknown' });
+    t.deepEqual(others, [first, first]);
+    t.is(prepares / ofOne, 2);
+  }),
+);

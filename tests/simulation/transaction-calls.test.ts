@@ -308,14 +308,11 @@ story('a function that was given up writes nothing', async (t, { bucket, clock, 
 });
 
 story('a signal that is aborted after the commit was sent leaves the outcome unknown', async (t, door) => {
-  const { s, bucket, keys, clock, values } = door;
+  const { s, bucket, transact, clock, values } = door;
   const control = new AbortController();
-  const aborting = {
-    get: keys.get.bind(keys),
-    transact: (...asked: Parameters<KeyClient['transact']>) => [keys.transact(...asked), control.abort()][0],
-  };
-  const call = () =>
-    doorOf(s, aborting as KeyClient).transact(async (tx) => tx.put(bucket, 'k', 1), { signal: control.signal });
+  s.cluster.network.distanceMs = () => 10;
+  clock.after(5, () => control.abort());
+  const call = () => transact(async (tx) => tx.put(bucket, 'k', 1), { signal: control.signal });
   t.like(await ending(call), { code: 'CLOSED', happened: 'unknown' });
   await pause(clock, 1000);
   t.deepEqual(await values('k'), [1]);

@@ -16,13 +16,13 @@ import { BatchContents, batchResponseIn, operationsOf, takeResult } from './batc
 import { protobufHeaders } from './form-call.js';
 import type { Place } from './key-call.js';
 import { unfitForKeyForm } from './key-request.js';
-import { type Carrier, type PendingKeyRequest, RequestState } from './pending-request.js';
+import { type Carrier, type PendingKeyRequest, type PendingRequest, RequestState } from './pending-request.js';
 import { senseless } from './responses.js';
 
 /** After a node has refused a key's batch, as nodes up to release 0.3 do, none is sent to the bucket for this long. */
-const unsupportedMs = 10_000;
+export const unsupportedMs = 10_000;
 /** With such nodes, the rest of a burst is sent at once after this many round trips, or it would time out. */
-const maxStepsWithoutSupport = 16;
+export const maxStepsWithoutSupport = 16;
 const keyBatchHeaders = { ...protobufHeaders, [keyBatchHeader]: 'true' };
 
 type Requests = readonly PendingKeyRequest[];
@@ -34,7 +34,7 @@ function leading(requests: Requests, matches: (pending: PendingKeyRequest) => bo
 }
 
 const isWrite = ({ apiCall }: PendingKeyRequest): boolean => apiCall.isWrite;
-const isAbandoned = ({ isDecided, happened }: PendingKeyRequest): boolean => !isDecided && happened === 'unknown';
+export const isAbandoned = ({ isDecided, happened }: PendingRequest): boolean => !isDecided && happened === 'unknown';
 
 export class KeyBatch implements Carrier, AttemptHandler {
   /** The position of the first request that is not settled. */

@@ -42,7 +42,7 @@ export class ScopeChoice {
   }
 
   /** Moves on after NATS has denied the current subject. Returns false if it was the last. */
-  tryOther(): boolean {
+  tryOtherForm(): boolean {
     if (this.subject === this.root) this.forms.noteRefusedSubject(this.root);
     if (this.subjects.length === 1) return false;
     this.subjects.shift();

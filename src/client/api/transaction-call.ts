@@ -3,17 +3,17 @@
  * prefix after the bucket, those of several buckets (`ScopeChoice`), or any keys if the subject has no bucket.
  */
 import { randomUUID } from 'node:crypto';
-import { asBuffer, isRingraftError } from '../../base/index.js';
+import { asBuffer, emptyBytes, isRingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   encodePublicRequest,
   type PublicKeyRequest,
   parseScope,
+  resentHeader,
   scopeOfKeys,
   type TransactionScope,
 } from '../../protocol/wire/index.js';
 import {
-  checkTransaction,
   namedKeys,
   outcomeOf,
   receiptProbe,
@@ -27,9 +27,8 @@ import {
 } from '../core/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
 import { checkBucketName } from './bucket-name.js';
-import { protobufHeaders } from './form-call.js';
+import { FormCall, protobufHeaders } from './form-call.js';
 import type { Place } from './key-call.js';
-import { FormChoice } from './request-forms.js';
 import { decodeAnswer, errorOf, senseless } from './responses.js';
 import { tokensOf } from './scan-call.js';
 import { ScopeChoice } from './scope-choice.js';
@@ -71,49 +70,77 @@ function commonPrefix(keys: readonly Buffer[]): Buffer {
   return first.subarray(0, end);
 }
 
-export class TransactionCall implements ApiCall<TransactionResult> {
+/** Chooses the subject of a transaction in one bucket. The body is the same in both forms. */
+class BucketChoice extends FormCall<[]> {
+  constructor(
+    { forms }: Place,
+    bucket: string,
+    protected readonly subject: string,
+    private readonly keys: ReturnType<typeof namedKeys>,
+  ) {
+    super(forms, bucket);
+  }
+
+  protected bodyForm(): Outgoing {
+    return { subject: this.subject, payload: emptyBytes, headers: protobufHeaders };
+  }
+
+  protected keyForm(): Outgoing {
+    const tokens = tokensOf(commonPrefix(this.keys.map(({ key }) => key)));
+    return { ...this.bodyForm(), subject: `${this.subject}.${tokens}>` };
+  }
+}
+
+const resentHeaders = { ...protobufHeaders, [resentHeader]: 'true' };
+
+export class TransactionApiCall implements ApiCall<TransactionResult> {
   readonly isWrite = true;
   readonly isRepeatable = true;
   /** The caller's request id or a random one, so that the transaction can always be retried. */
   private readonly requestId: string;
-  readonly weight: number;
+  /** Whether an earlier attempt may have been executed. */
+  isResent = (): boolean => false;
   readonly timeoutFactor = 2;
   private readonly subject: string;
   private readonly keys: ReturnType<typeof namedKeys>;
-  private readonly form: FormChoice | ScopeChoice;
+  private readonly form: BucketChoice | ScopeChoice;
 
   /** `scope` replaces the narrowest scope that contains the request's keys. */
   constructor(
-    private readonly place: Place,
+    readonly place: Place,
     private readonly asked: TransactionRequest,
     options: TransactionOptions,
     scope?: TransactionScope,
   ) {
     const { prefix, forms } = place;
-    checkTransaction(asked, options.requestId);
     this.keys = namedKeys(asked, place.bucket);
     const buckets = new Set(this.keys.map(({ bucket }) => bucket));
     for (const bucket of buckets) checkBucketName(bucket);
     const [bucket = place.bucket] = buckets;
     const isOfOne = buckets.size < 2 && scope === undefined;
     this.requestId = options.requestId ?? randomUUID();
-    this.weight = 1 + Math.ceil(this.keys.length / 4);
     this.subject = isOfOne ? `${prefix}.txn.${bucket}` : `${prefix}.txn`;
     this.form = isOfOne
-      ? new FormChoice(forms, bucket, this.subject)
+      ? new BucketChoice(place, bucket, this.subject, this.keys)
       : new ScopeChoice(forms, this.subject, scope ?? scopeOfKeys(this.keys));
   }
 
-  private get nextSubject(): string {
-    const { form, subject, keys } = this;
-    if (form instanceof ScopeChoice) return form.subject;
-    return form.isInSubject ? `${subject}.${tokensOf(commonPrefix(keys.map(({ key }) => key)))}>` : subject;
+  get nextSubject(): string {
+    return this.form instanceof ScopeChoice ? this.form.subject : this.form.message().subject;
   }
 
   message(timeoutMs: number): Outgoing {
+    return this.messageWith(encodePublicRequest('KvTransactionRequest', this.fields(timeoutMs)));
+  }
+
+  messageWith(payload: Buffer): Outgoing {
+    return { subject: this.nextSubject, payload, headers: this.isResent() ? resentHeaders : protobufHeaders };
+  }
+
+  fields(timeoutMs: number): Parameters<typeof encodePublicRequest<'KvTransactionRequest'>>[1] {
     const { if: comparisons = [], do: first = [], else: second = [], receipt } = this.asked;
     const usual = this.form instanceof ScopeChoice ? this.place.bucket : null;
-    const fields = {
+    return {
       if: comparisons.map(({ bucket, key, is, revision, value, number }) => ({
         bucket: bucket ?? usual,
         key: bytes(key),
@@ -130,11 +157,6 @@ export class TransactionCall implements ApiCall<TransactionResult> {
           : { bucket: receipt.bucket ?? usual, key: bytes(receipt.key), value: toBytes(receipt.value, 'value') },
       requestId: this.requestId,
       timeoutMs,
-    };
-    return {
-      subject: this.nextSubject,
-      payload: encodePublicRequest('KvTransactionRequest', fields),
-      headers: protobufHeaders,
     };
   }
 
@@ -165,7 +187,7 @@ export class TransactionCall implements ApiCall<TransactionResult> {
   }
 
   tryOtherForm(): boolean {
-    return this.form.tryOther(true);
+    return this.form.tryOtherForm();
   }
 
   /** Adds advice to the denial of a transaction over several buckets. */
@@ -177,11 +199,11 @@ export class TransactionCall implements ApiCall<TransactionResult> {
    * If the error says that another attempt with this receipt, over other keys, has used the request id: a request for
    * that attempt's outcome.
    */
-  recallAfter(error: unknown): TransactionCall | undefined {
+  recallAfter(error: unknown): TransactionApiCall | undefined {
     const { receipt } = this.asked;
     const scope = isRingraftError(error, 'DENIED') ? error.fields.scope : undefined;
     if (receipt === undefined || typeof scope !== 'string') return undefined;
     const request = receiptProbe({ bucket: receipt.bucket ?? this.place.bucket, key: receipt.key });
-    return new TransactionCall(this.place, request, { requestId: this.requestId }, parseScope(scope));
+    return new TransactionApiCall(this.place, request, { requestId: this.requestId }, parseScope(scope));
   }
 }

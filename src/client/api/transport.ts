@@ -87,7 +87,7 @@ export class ApiTransport implements Transport {
   }
 
   transact(calls: readonly TransactionCall[]): void {
-    void sendTransactions(this, calls);
+    sendTransactions(this.deps, (bucket) => this.placeOf(bucket), calls);
   }
 
   async flush(): Promise<void> {

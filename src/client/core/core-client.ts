@@ -1,23 +1,25 @@
 /** Turns the client's methods into calls: checks their options, captures their arguments, and submits them. */
 import { type Clock, checkedOptions, emptyBytes, type Random, RingraftError } from '../../base/index.js';
 import type { TransactionScope } from '../../protocol/wire/index.js';
-import { noOptions, transactionOptions, wrongField } from './accepted-options.js';
+import { checkedMany, noOptions, togetherOptions, transactionOptions, wrongField } from './accepted-options.js';
 import { valueIn } from './batch.js';
 import { type BulkErrorIn, BulkOutcomes } from './bulk-outcomes.js';
 import type { Call } from './calls/call.js';
 import { CallScheduler } from './calls/scheduler.js';
 import { captureBytes, captureFields, captureTransaction } from './capture.js';
-import { KeyCall, type Settle } from './key-call.js';
+import { KeyCall, type Settle, unordered } from './key-call.js';
 import { asData } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
 import type { Method } from './methods.js';
 import { checkWellFormed, toBytes } from './operation-builder.js';
 import type { TraceSource } from './trace-source.js';
 import { checkTransaction } from './transactions/fields.js';
+import { getTogether, type TogetherReader } from './transactions/get-together.js';
+import { TogetherCall } from './transactions/together-call.js';
 import { TransactionCall } from './transactions/transaction-call.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import { dispatchTo, type Transport } from './transport.js';
-import type { BatchOperation, BatchResult, Key, ReadOptions, Settled, WriteOptions } from './types.js';
+import type { BatchOperation, BatchResult, GetResult, Key, ReadOptions, Settled, WriteOptions } from './types.js';
 
 /** The internal option with which the store passes a call's `signal`. */
 export const abortSignal = Symbol('abortSignal');
@@ -121,6 +123,25 @@ export abstract class CoreClient extends ManyMethods {
       call.maxJsonBytes = maxJsonBytes;
       call.allowed = allowed;
       this.submit(call, own);
+    });
+  }
+
+  getTogether(
+    bucket: string,
+    keys: readonly Key[],
+    options: Pick<ReadOptions, 'timeoutMs'> = noOptions,
+  ): Promise<readonly (GetResult | undefined)[]> {
+    return new Promise((resolve, reject) => {
+      const given: Options = checkedMany(keys, options, togetherOptions);
+      const captured = keys.map((key) => captureBytes(key, 'key'));
+      const own = { [abortSignal]: given[abortSignal], [unordered]: true };
+      const readerFor = (timeoutMs: number): TogetherReader => ({
+        getMany: (some) =>
+          this.getMany(bucket, some, { ...own, timeoutMs, consistency: 'linearizable', available: false }),
+        transact: (request) => this.transact(bucket, request, { ...own, timeoutMs }),
+      });
+      const read = (timeoutMs: number) => getTogether(readerFor(timeoutMs), captured);
+      this.submit(new TogetherCall(bucket, captured, this.timeoutOf(given), read, resolve, reject), own);
     });
   }
 

@@ -6,7 +6,10 @@ import type { ReadOptions, WriteOptions } from './types.js';
 
 const overheadBytes = 64;
 
-/** The internal option of the calls that keep a lease alive. They wait neither for calls on their key nor for admission. */
+/**
+ * The internal option of the calls that keep a lease alive, and of the reads of a `getTogether`. They do not wait for
+ * calls on their key. Outside a bulk group they do not wait for admission either.
+ */
 export const unordered = Symbol('unordered');
 
 /** Receives the result or the error. `index` is the call's position in its bulk group. */
@@ -43,7 +46,7 @@ export class KeyCall extends Call {
   }
 
   override get isUrgent(): boolean {
-    return this.method.kind === OperationKind.RenewLease || unordered in this.options;
+    return this.method.kind === OperationKind.RenewLease || (unordered in this.options && this.bulk === undefined);
   }
 
   override get mayBeStale(): boolean {

@@ -1,19 +1,9 @@
 /** The multi-key methods. Each key is a separate operation with its own outcome, and outcomes are in request order. */
 import { mapKey, optionKinds, RingraftError, refuseOptions } from '../../base/index.js';
-import {
-  checkedMany,
-  checkedPair,
-  checkList,
-  deleteOptions,
-  noOptions,
-  readOptions,
-  togetherOptions,
-} from './accepted-options.js';
+import { checkedMany, checkedPair, checkList, deleteOptions, noOptions, readOptions } from './accepted-options.js';
 import { KeyMethods } from './key-methods.js';
 import { type Method, methods } from './methods.js';
 import { toBytes } from './operation-builder.js';
-import { getTogether } from './transactions/get-together.js';
-import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import type {
   BatchOperation,
   BatchResult,
@@ -44,29 +34,6 @@ export abstract class ManyMethods extends KeyMethods {
   ): Promise<Settled<T>[]>;
 
   protected abstract askBatch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]>;
-
-  abstract transact(
-    bucket: string,
-    request: TransactionRequest,
-    options?: TransactionOptions,
-  ): Promise<TransactionResult>;
-
-  async getTogether(
-    bucket: string,
-    keys: readonly Key[],
-    options: Pick<ReadOptions, 'timeoutMs'> = noOptions,
-  ): Promise<readonly (GetResult | undefined)[]> {
-    const { timeoutMs } = checkedMany(keys, options, togetherOptions);
-    const timed = timeoutMs == null ? {} : { timeoutMs };
-    const asked = { ...timed, consistency: 'linearizable', available: false } as const;
-    return getTogether(
-      {
-        getMany: (some) => this.getMany(bucket, some, asked),
-        transact: (request) => this.transact(bucket, request, timed),
-      },
-      keys,
-    );
-  }
 
   async getMany(
     bucket: string,

@@ -11,6 +11,7 @@
  */
 import type { Turn } from './calls/call.js';
 import { KeyCall } from './key-call.js';
+import { TogetherCall } from './transactions/together-call.js';
 import type { TransactionCall } from './transactions/transaction-call.js';
 
 export type Transport = {
@@ -26,6 +27,7 @@ export type Transport = {
 
 export function dispatchTo(transport: Transport, turn: Turn): void {
   if (turn instanceof KeyCall) transport.send(turn);
+  else if (turn instanceof TogetherCall) turn.start();
   else if (!Array.isArray(turn)) transport.transact([turn as TransactionCall]);
   else if (turn[0] instanceof KeyCall) transport.sendInOrder(turn as KeyCall[]);
   else transport.transact(turn as TransactionCall[]);

@@ -46,10 +46,9 @@ export class Shutdown {
     this.isFinishing = true;
     const control = new AbortController();
     // A cancelled attempt ends by starting the release of its locks.
-    const untilReleased = async (): Promise<void> => {
-      while (endings().size > 0) await Promise.all(endings());
-    };
-    void untilReleased().then(() => control.abort());
+    void Promise.all(endings())
+      .then(() => Promise.all(endings()))
+      .then(() => control.abort());
     await pauseUnlessAborted(clock, maxFinishMs, control.signal);
     this.isFinishing = false;
     await this.shutDown();

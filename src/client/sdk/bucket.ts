@@ -46,6 +46,7 @@ import {
   type LeaseOptions,
   type ListOptions,
   type LockOptions,
+  limitsOf,
   listOptionsOf,
   type MergeOptions,
   type ModifyOptions,
@@ -56,7 +57,6 @@ import {
   type RemoveOptions,
   readOptionsOf,
   scanOptionsOf,
-  timeoutOf,
   type UpdateOptions,
   type VersionOptions,
   type WatchOptions,
@@ -347,9 +347,9 @@ export class Bucket<Read, Write = Read, Key = string> {
     checkedOptions(options, known.together);
     checkList(wanted);
     const keys = wanted.map((key) => this.codecs.keyBytes(key));
-    const asked = timeoutOf(options);
-    const found = await unlessAborted(options.signal, 'no', () => this.parts.keys.getTogether(this.name, keys, asked));
-    return found.map((entry, at) => (entry === undefined ? undefined : this.entryOf(wanted[at] as Key, entry)));
+    const labels = wanted.map(copyIfBytes);
+    const found = await this.parts.keys.getTogether(this.name, keys, limitsOf(options));
+    return found.map((entry, at) => (entry === undefined ? undefined : this.entryOf(labels[at] as Key, entry)));
   }
 
   /** The bucket's name and codecs, for `store.transact`. */

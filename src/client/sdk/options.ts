@@ -333,6 +333,10 @@ export function writeOptionsOf<Value>(
 export const timeoutOf = ({ timeout }: CallOptions): { readonly timeoutMs?: number } =>
   timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) };
 
+/** Like `timeoutOf`, with the call's `signal`. */
+export const limitsOf = ({ timeout, signal }: CallOptions): Pick<ReadOptions, 'timeoutMs'> =>
+  translated({ timeout, signal });
+
 function translated({ timeout, maxStaleness, ttl, lease, signal, ...same }: Given): ReadOptions & WriteOptions {
   return {
     ...(same as ReadOptions & WriteOptions),

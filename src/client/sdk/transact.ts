@@ -29,7 +29,7 @@ import {
   type TransactionResult,
 } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
-import { millisecondsOf } from './options.js';
+import { limitsOf, millisecondsOf } from './options.js';
 import { type BucketAndKey, Footprint, Transacting } from './transacting.js';
 import { knownInTransactions, type TransactionCallOptions } from './transaction-options.js';
 
@@ -67,7 +67,7 @@ class Call<T> {
   async outcome(): Promise<Outcome<T>> {
     const { clock, random, keys } = this.parts;
     for (let retries = 0; ; retries++) {
-      const footprint = new Footprint(keys, this.deadline);
+      const footprint = new Footprint(keys, this.deadline, this.options.signal);
       const outcome = await this.run(footprint);
       this.firstKey ??= footprint.firstKey;
       if (this.firstKey === undefined) return outcome;
@@ -140,11 +140,13 @@ class Call<T> {
     const { clock, keys } = this.parts;
     const { signal, requestId } = this.options;
     const isWrite = (request.do?.length ?? 0) > 0;
-    return unlessAborted(signal, isWrite ? 'unknown' : 'no', async () => {
+    // Only the client knows whether an aborted write had been sent.
+    return unlessAborted(isWrite ? undefined : signal, 'no', async () => {
       if (isWrite && clock.nowMs() >= this.deadline.atMs) {
         throw new RingraftError('TIMEOUT', 'the time was over before the function had ended; nothing was changed');
       }
-      const options = { timeoutMs: this.deadline.leftMs(), ...(request.receipt !== undefined && { requestId }) };
+      const limits = limitsOf({ timeout: this.deadline.leftMs(), signal });
+      const options = { ...limits, ...(request.receipt !== undefined && { requestId }) };
       return keys.transact(bucket, request, options).catch(this.deadline.rethrow);
     }).catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
   }

@@ -10,6 +10,7 @@ import type {
   TransactionRequest,
   TransactionWork,
 } from '../core/index.js';
+import { limitsOf } from './options.js';
 import type { Coding } from './transaction.js';
 import {
   ignoredByGet,
@@ -47,6 +48,7 @@ export class Footprint {
   constructor(
     private readonly client: Pick<KeyClient, 'get'>,
     private readonly deadline: CallDeadline,
+    private readonly signal: AbortSignal | undefined,
   ) {}
 
   get writes(): readonly TransactionWork[] {
@@ -65,7 +67,8 @@ export class Footprint {
   }
 
   private async fetch({ bucket, key }: BucketAndKey, name: string): Promise<Buffer | undefined> {
-    const options = { consistency: 'linearizable', available: false, timeoutMs: this.deadline.leftMs() } as const;
+    const limits = limitsOf({ timeout: this.deadline.leftMs(), signal: this.signal });
+    const options = { ...limits, consistency: 'linearizable', available: false } as const;
     const found = await this.client.get(bucket, key, options).catch((error: unknown) => {
       this.reads.delete(name);
       return this.deadline.rethrow(error);

@@ -1,8 +1,8 @@
 /** A builder for transactions on one bucket. */
 import { afterEffect, checkedOptions, RingraftError, refuseOptions, underRequestId } from '../../base/index.js';
 import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionWork } from '../core/index.js';
-import { unlessAborted } from './aborting.js';
-import { type Duration, millisecondsOf, timeoutOf } from './options.js';
+import { copyIfBytes } from '../core/index.js';
+import { type Duration, limitsOf, millisecondsOf } from './options.js';
 import {
   ignoredByGet,
   knownInTransactions as known,
@@ -35,9 +35,6 @@ export type TransactionDone<Value, Key = string> = {
 };
 
 type Step<Key> = { readonly key: Key; readonly work: TransactionWork };
-
-const copyIfBytes = <T>(given: T): T =>
-  given instanceof Uint8Array ? (Uint8Array.prototype.slice.call(given) as T) : given;
 
 /** Builds a transaction call by call. Nothing is sent before `run`. */
 export class Transaction<Read, Write = Read, Key = string> {
@@ -79,7 +76,7 @@ export class Transaction<Read, Write = Read, Key = string> {
       const message = 'a `when` behind `otherwise` does not guard what follows it: give the write a condition instead';
       throw new RingraftError('BAD_REQUEST', message);
     }
-    this.branches[this.isElse ? 1 : 0].push({ key: copyIfBytes(key), work });
+    this.branches[this.isElse ? 1 : 0].push({ key: copyIfBytes(key) as Key, work });
     return this;
   }
 
@@ -126,16 +123,16 @@ export class Transaction<Read, Write = Read, Key = string> {
    */
   async run(options: TransactionCallOptions = {}): Promise<TransactionDone<Read, Key>> {
     const { timeout, signal, requestId } = checkedOptions(options, known.run);
-    const asked = { requestId, ...timeoutOf({ timeout }) };
+    const asked = { requestId, ...limitsOf({ timeout, signal }) };
     const [first, second] = this.branches;
     const request = {
       if: [...this.comparisons],
       do: first.map(({ work }) => work),
       else: second.map(({ work }) => work),
     };
-    const { succeeded, results } = await unlessAborted(signal, 'unknown', () =>
-      this.keys.transact(this.coding.name, request, asked),
-    ).catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
+    const { succeeded, results } = await this.keys
+      .transact(this.coding.name, request, asked)
+      .catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
     const steps = succeeded ? first : second;
     try {
       return { succeeded, results: results.map((result, at) => this.shown((steps[at] as Step<Key>).key, result)) };

@@ -7,7 +7,7 @@ import { afterEffect, ConflictError, RingraftError } from '../../base/index.js';
 import { type KeyClient, receiptProbe, type TransactionRequest, type TransactionResult } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import type { Changed } from './entries.js';
-import { type CallOptions, millisecondsOf, type PutOptions, timeoutOf } from './options.js';
+import { type CallOptions, limitsOf, millisecondsOf, type PutOptions } from './options.js';
 import type { Coding } from './transaction.js';
 
 /** A larger value is represented by its hash, because it would not fit into one message with its copy. */
@@ -36,7 +36,7 @@ export class UpdateOnce<Read, Write, Key> {
 
   /** Returns the result of the attempt that committed, which may be an earlier one. Rejects with CONFLICT as a put does. */
   async write(value: Write, options: PutOptions<Write>): Promise<Changed<Write, Key>> {
-    const { ttl, keepTtl, ifRevision = 0, signal } = options;
+    const { ttl, keepTtl, ifRevision = 0 } = options;
     const key = this.stored;
     const bytes = this.coding.valueBytes(value);
     const own = receiptOf(bytes);
@@ -46,7 +46,7 @@ export class UpdateOnce<Read, Write, Key> {
       do: [{ op: 'put', key, value: bytes, ttlMs, keepTtl }],
       receipt: { key, value: own },
     } as const;
-    const result = await unlessAborted(signal, 'unknown', () => this.send(request, options));
+    const result = await this.send(request, options);
     const { receipt, receiptRevision: revision } = result;
     if (receipt === undefined) throw await this.conflict(options);
     if (revision !== undefined && receipt.equals(own)) return { key: this.key, value, revision };
@@ -61,12 +61,12 @@ export class UpdateOnce<Read, Write, Key> {
   }
 
   private send(request: TransactionRequest, options: CallOptions): Promise<TransactionResult> {
-    return this.client.transact(this.coding.name, request, { requestId: this.requestId, ...timeoutOf(options) });
+    return this.client.transact(this.coding.name, request, { requestId: this.requestId, ...limitsOf(options) });
   }
 
   /** A failed comparison does not report the key's revision, which a `ConflictError` must have. */
   private async conflict(options: CallOptions): Promise<ConflictError> {
-    const found = await this.client.exists(this.coding.name, this.stored, timeoutOf(options));
+    const found = await this.client.exists(this.coding.name, this.stored, limitsOf(options));
     return new ConflictError('the key was changed after it was read; nothing was changed', found?.revision ?? 0);
   }
 
@@ -87,7 +87,7 @@ export class UpdateOnce<Read, Write, Key> {
 
   /** Rejects with NOT_FOUND if the key was written again and the bucket does not retain this version. */
   private async valueAt(revision: number, options: CallOptions): Promise<Buffer> {
-    const read = { revision, consistency: 'linearizable', available: false, ...timeoutOf(options) } as const;
+    const read = { revision, consistency: 'linearizable', available: false, ...limitsOf(options) } as const;
     const found = await this.client.get(this.coding.name, this.stored, read);
     if (found === undefined) throw new RingraftError('NOT_FOUND', 'its value is no longer stored');
     return found.value;

@@ -5,11 +5,19 @@
  * it before the commit if its values exceed `maxJsonBytes`. If the shard could not check that, the response omits
  * values.
  */
-import { RingraftError } from '../../base/index.js';
+import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { TransactionOutcome, TransactionRequest, TransactionResult } from '../../client/core/index.js';
 import { encodePublicAnswer } from '../../protocol/wire/index.js';
 import { defined } from './options.js';
-import { type Answer, type AnswerFields, type Form, headerBytes, headersOf, jsonFields } from './response.js';
+import {
+  type Answer,
+  type AnswerFields,
+  errorFields,
+  type Form,
+  headerBytes,
+  headersOf,
+  jsonFields,
+} from './response.js';
 
 /** The maximum size of one result in JSON, apart from its key and value. */
 const maxResultBytes = 96;
@@ -74,4 +82,25 @@ export function transactionAnswer(form: Form, done: TransactionResult, maxPayloa
   const short = encode(form, succeeded, keyless);
   if (fits(short) || form === 'protobuf') return { payload: short, headers };
   return { payload: asJson(succeeded, withValuesThatFit(keyless, maxPayloadBytes)), headers };
+}
+
+/** The maximum size of the tag and length before an item of a repeated protobuf field. */
+const itemOverheadBytes = 6;
+
+/** Includes the responses that fit. The client gets the others by repeating their request ids. */
+export function batchAnswer(outcomes: readonly PromiseSettledResult<Answer>[], maxPayloadBytes: number): Answer {
+  const headers = headersOf('protobuf');
+  const batch: Buffer[] = [];
+  let freeBytes = maxPayloadBytes - headerBytes(headers);
+  for (const outcome of outcomes) {
+    if (outcome.status === 'rejected' && !isRingraftError(outcome.reason)) throw outcome.reason;
+    const payload =
+      outcome.status === 'fulfilled'
+        ? outcome.value.payload
+        : encodePublicAnswer('KvTransactionAnswer', { error: errorFields(outcome.reason) });
+    freeBytes -= payload.length + itemOverheadBytes;
+    if (freeBytes < 0) break;
+    batch.push(payload);
+  }
+  return { payload: encodePublicAnswer('KvTransactionAnswer', { batch }), headers };
 }

@@ -5,26 +5,36 @@
  * allows the keys of one bucket, those with a prefix, those of several buckets (transaction-scope.ts), or all keys if it
  * names no bucket.
  */
-import { RingraftError } from '../../base/index.js';
+import { isRingraftError, RingraftError } from '../../base/index.js';
 import {
+  type CallOrder,
+  callOrder,
+  forwarded,
+  maxPipelinedTransactions,
   type TransactionComparison,
+  type TransactionOptions,
   type TransactionReceipt,
   type TransactionRequest,
   type TransactionWork,
   transactionWords,
 } from '../../client/core/index.js';
+import { inOrder } from '../../client/routing/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   checkScopeSize,
+  orderHeader,
+  parseOrder,
   parseScope,
   prefixOfTokens,
+  resentHeader,
   scopeMark,
   type TransactionScope,
 } from '../../protocol/wire/index.js';
-import type { Work } from './endpoint.js';
+import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted, requiredBytes } from './fields.js';
 import { conditions, defined, timeoutOf } from './options.js';
-import type { Form } from './response.js';
-import { maxJsonBytesOf, transactionAnswer } from './transaction-response.js';
+import type { Answer, Form } from './response.js';
+import { batchAnswer, maxJsonBytesOf, transactionAnswer } from './transaction-response.js';
 
 /** The key prefix that the subject allows in each bucket. It is empty if the subject allows all buckets. */
 type Allowed = ReadonlyMap<string, Buffer>;
@@ -110,15 +120,66 @@ function receiptOf(fields: Fields, allowed: Allowed): TransactionReceipt | undef
 const listOf = <T>(fields: Fields, name: string, allowed: Allowed, read: (part: Fields, allowed: Allowed) => T): T[] =>
   (fields.list(name) ?? []).map((open) => read(open(), allowed));
 
-export function prepareTransaction(fields: Fields, bucket: string, form: Form, prefix: Buffer): Work {
-  const { allowed, scope } = limitsOf(bucket, prefix);
+type Context = ReturnType<typeof limitsOf> & {
+  readonly bucket: string;
+  readonly form: Form;
+  readonly isResent: boolean;
+};
+type Parsed = { readonly weight: number; readonly run: (serving: Serving) => Promise<Answer> };
+
+export function prepareTransaction(
+  fields: Fields,
+  bucket: string,
+  form: Form,
+  prefix: Buffer,
+  headers: BusMessage['headers'],
+): Work {
+  const context = { ...limitsOf(bucket, prefix), bucket, form, isResent: headers?.[resentHeader] !== undefined };
+  const batch = (form === 'protobuf' && fields.list('batch')) || [];
+  const text = headers?.[orderHeader];
+  const orders = text === undefined ? undefined : parseOrder(text, Math.max(1, batch.length));
+  if (batch.length === 0) return parseTransaction(fields, context, orders?.[0]);
+  fields.finish();
+  if (orders === undefined) throw badRequest(`a batch of transactions requires the header ${orderHeader}`);
+  if (batch.length > maxPipelinedTransactions) {
+    throw new RingraftError(
+      'TOO_LARGE',
+      `a batch has at most ${maxPipelinedTransactions} transactions, not ${batch.length}`,
+    );
+  }
+  return parseBatch(batch, context, orders);
+}
+
+/** The batch stops at a transaction that is refused here, as at any other whose outcome is not stored. */
+function parseBatch(batch: readonly (() => Fields)[], context: Context, orders: readonly CallOrder[]): Work {
+  const parsed: Parsed[] = [];
+  let refusals: PromiseRejectedResult[] = [];
+  try {
+    for (const [at, open] of batch.entries()) parsed.push(parseTransaction(open(), context, orders[at]));
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    const skipped = new RingraftError('BUSY', 'an earlier transaction of the batch was refused; send this one again');
+    refusals = batch.slice(parsed.length).map((_, at) => ({ status: 'rejected', reason: at === 0 ? error : skipped }));
+  }
+  return {
+    weight: parsed.reduce((sum, { weight }) => sum + weight, 1),
+    run: async (serving) => {
+      const outcomes = await Promise.allSettled(inOrder(serving.client, () => parsed.map(({ run }) => run(serving))));
+      return batchAnswer([...outcomes, ...refusals], serving.maxPayloadBytes);
+    },
+  };
+}
+
+function parseTransaction(fields: Fields, context: Context, order: CallOrder | undefined): Parsed {
+  const { allowed, scope, bucket, form, isResent } = context;
   const request: TransactionRequest = {
     if: listOf(fields, 'if', allowed, comparisonOf),
     do: listOf(fields, 'then', allowed, workOf),
     else: listOf(fields, 'else', allowed, workOf),
     ...defined({ receipt: receiptOf(fields, allowed) }),
   };
-  const options = defined({ requestId: fields.string('requestId'), timeoutMs: timeoutOf(fields) });
+  const given = defined<TransactionOptions>({ requestId: fields.string('requestId'), timeoutMs: timeoutOf(fields) });
+  const options = { ...given, [callOrder]: order, [forwarded]: { isResent } };
   fields.finish();
   const steps = [request.if, request.do, request.else].reduce((sum, list) => sum + (list?.length ?? 0), 0);
   return {

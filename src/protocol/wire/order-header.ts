@@ -10,6 +10,9 @@ export const orderHeader = 'Ringraft-Order';
  */
 export const keyBatchHeader = 'Kv-Key-Batch';
 
+/** Marks a transaction that may have been executed before. The node looks for its outcome before it locks any key. */
+export const resentHeader = 'Ringraft-Resent';
+
 export type OrderedCall = { readonly writer: number; readonly sequence: number; readonly needsFence: boolean };
 
 /** The writer, and the sequence of each call as the difference to the one before. `!` asks for a fence. */

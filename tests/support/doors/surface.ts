@@ -145,8 +145,8 @@ async function service({ doors: { raw, json }, logins }: Opened): Promise<Compar
     message('KvScanRequest', ['scan'], ['lifetimes', ...snapshotFields].join(' ')),
     message('KvFindRequest', ['find'], 'where count rank'),
     message('KvComparison', ['txn.when'], 'key'),
-    // An application's `transact` sends the receipt.
-    message('KvTransactionRequest', ['txn'], 'if then else receipt'),
+    // An application's `transact` sends the receipt, and its client batches transactions.
+    message('KvTransactionRequest', ['txn'], 'if then else receipt batch'),
     message('KvWatchRequest', [], watchFields.join(' ')),
   ];
 }

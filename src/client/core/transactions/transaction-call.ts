@@ -2,6 +2,7 @@
 import { mapKey } from '../../../base/index.js';
 import type { TransactionScope } from '../../../protocol/wire/index.js';
 import { Call, type KeyAccess } from '../calls/call.js';
+import { unordered } from '../key-call.js';
 import { toBytes } from '../operation-builder.js';
 import type { Key } from '../types.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './types.js';
@@ -43,7 +44,7 @@ export class TransactionCall extends Call {
     };
     for (const comparison of request.if ?? []) add(comparison, false);
     for (const work of [...(request.do ?? []), ...(request.else ?? [])]) add(work, work.op !== 'get');
-    this.access = [...keys.values()];
+    this.access = unordered in options ? [] : [...keys.values()];
     this.bytes = bytes;
   }
 

@@ -10,7 +10,7 @@ import {
   type TransactionAnswer,
   TransactionStatus,
 } from '../../../protocol/wire/index.js';
-import type { TransactionCall, TransactionRequest, TransactionResult } from '../../core/index.js';
+import type { TransactionCall, TransactionResult } from '../../core/index.js';
 import {
   type BucketOf,
   CallDeadline,
@@ -189,30 +189,36 @@ export class Transactions {
   /** A call with little time still waits for one fresh map, so that it learns whether a bucket exists. */
   private async bucketsInTime(call: TransactionCall, execution: Execution): Promise<FoundBuckets> {
     const { buckets, clock } = this.parts;
-    const found = this.findBuckets(call.bucket, call.request);
-    if (call.access.every(({ bucket }) => buckets.known(bucket) !== undefined)) return found;
+    const names = bucketNamesIn(call);
+    const found = this.findBuckets(names);
+    if (names.every((name) => buckets.known(name) !== undefined)) return found;
     if (await execution.waitFor(found, Math.max(4 * mapFreshMs, call.deadlineMs - clock.nowMs()))) return found;
     throw new RingraftError('UNREACHABLE', `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`);
   }
 
-  private async findBuckets(bucket: string, request: TransactionRequest): Promise<FoundBuckets> {
+  private async findBuckets(names: readonly string[]): Promise<FoundBuckets> {
     const { buckets } = this.parts;
     const found = new Map<string, MapBucket>();
-    for (const parts of [request.if, request.do, request.else, request.receipt && [request.receipt]]) {
-      for (const { bucket: name = bucket } of parts ?? []) {
-        if (found.has(name)) continue;
-        // The client refuses a transaction on a leaderless bucket itself, so no node would report that the bucket was
-        // recreated with another mode.
-        if (buckets.known(name)?.merging !== undefined) await buckets.renew();
-        const known = buckets.known(name) ?? (await buckets.find(name));
-        if (known.merging !== undefined) {
-          throw new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless: it has no transactions`);
-        }
-        found.set(name, known);
+    for (const name of names) {
+      // The client refuses a transaction on a leaderless bucket itself, so no node would report that the bucket was
+      // recreated with another mode.
+      if (buckets.known(name)?.merging !== undefined) await buckets.renew();
+      const known = buckets.known(name) ?? (await buckets.find(name));
+      if (known.merging !== undefined) {
+        throw new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless: it has no transactions`);
       }
+      found.set(name, known);
     }
     return found;
   }
+}
+
+function bucketNamesIn({ bucket, request }: TransactionCall): string[] {
+  const names = new Set<string>();
+  for (const parts of [request.if, request.do, request.else, request.receipt && [request.receipt]]) {
+    for (const part of parts ?? []) names.add(part.bucket ?? bucket);
+  }
+  return [...names];
 }
 
 const areSame = (some: readonly FailedCondition[], others: readonly FailedCondition[]): boolean =>

@@ -1,0 +1,41 @@
+/** The place of a `getTogether` in the order of its keys. Its own reads have no order, and run while it holds that place. */
+import { mapKey } from '../../../base/index.js';
+import { Call, type KeyAccess } from '../calls/call.js';
+import type { GetResult } from '../types.js';
+
+type Entries = readonly (GetResult | undefined)[];
+
+export class TogetherCall extends Call {
+  readonly access: readonly KeyAccess[];
+  readonly bytes = 0;
+
+  constructor(
+    bucket: string,
+    keys: readonly Buffer[],
+    timeoutMs: number,
+    private readonly read: (timeoutMs: number) => Promise<Entries>,
+    private readonly resolve: (entries: Entries) => void,
+    protected readonly reject: (error: Error) => void,
+  ) {
+    super(timeoutMs);
+    const distinct = new Map(keys.map((key) => [mapKey(key), key]));
+    this.access = Array.from(distinct.values(), (key) => ({ bucket, key, isWrite: false }));
+  }
+
+  /** It must not occupy a slot that its own reads wait for. */
+  override get isUrgent(): boolean {
+    return true;
+  }
+
+  start(): void {
+    const succeed = (entries: Entries): void => {
+      if (this.isSettled) return;
+      this.resolve(entries);
+      this.settle(undefined);
+    };
+    // As in `getMany`, each read has the whole timeout, less the time that this call has waited for its keys.
+    this.read(Math.min(this.timeoutMs, Math.ceil(this.deadlineMs - this.admittedMs))).then(succeed, (error: Error) =>
+      this.fail(error),
+    );
+  }
+}

@@ -6,6 +6,7 @@ import test from '#ava';
 import type { RingraftError } from '../../src/base/index.js';
 import { abortSignal, type ReadOptions, type WriteOptions } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
+import { stampedCallsOf } from '../../src/client/routing/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import { decodeOperationBatch, nodeSubject, type Operation } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
@@ -153,7 +154,7 @@ test(
 );
 
 test(
-  'writes that turn into transactions keep their places in a batch',
+  'writes that turn into transactions keep their places in a batch, and a bulk call runs 256 at a time',
   clusterScenario(small, async (t, s) => {
     const { client, get, put, all } = await begin(s);
     await s.ask({ op: 'createIndex', name: bucket, index: 'id', on: '$.id', unique: true });
@@ -172,6 +173,17 @@ test(
       get(),
     ]);
     t.deepEqual(outcomes, ['ok', 'ok', '{"id":1}', 'NOT_UNIQUE no', 'ok', '{"id":2}', 'ok', '{}']);
+
+    const unique = stampedCallsOf(client).unique();
+    const write = unique.write.bind(unique);
+    let [running, maxRunning] = [0, 0];
+    unique.write = (...all) => {
+      maxRunning = Math.max(maxRunning, ++running);
+      return write(...all).finally(() => running--);
+    };
+    const pairs = Array.from({ length: 270 }, (_, at) => [`bulk${at}`, `{"id":${at + 10}}`] as const);
+    t.true((await s.wait(client.putMany(bucket, pairs))).every(({ ok }) => ok));
+    t.is(maxRunning, 256);
   }),
 );
 

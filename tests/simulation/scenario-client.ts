@@ -1,13 +1,14 @@
 /** A scenario's client. Its operations are awaited in virtual time and recorded in the checked history. */
 import { isRingraftError, type Random } from '../../src/base/index.js';
-import {
-  type Consistency,
-  type LookUpResult,
-  type ReadOptions,
-  type RingraftClient,
-  type WriteOptions,
+import type {
+  Consistency,
+  LookUpResult,
+  ReadOptions,
+  RingraftClient,
+  WriteOptions,
 } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
+import { connectNodeClient } from '../../src/client/routing/index.js';
 import type { OperationRecord } from '../../src/harness/checker/index.js';
 import { Life } from './life.js';
 import type { Network } from './network.js';
@@ -46,7 +47,13 @@ export class ScenarioClient {
     const bus = home?.endpoint ?? network.connect(name, this.life);
     const { clock } = this.life;
     const door = home?.host?.door;
-    this.client = await connectClient(bus, { cluster: 'sim', clock, random: this.random, timeoutMs, door });
+    this.client = await (door === undefined ? connectClient : connectNodeClient)(bus, {
+      cluster: 'sim',
+      clock,
+      random: this.random,
+      timeoutMs,
+      door,
+    });
   }
 
   /** The real client. Direct calls to it are not recorded in the history. */

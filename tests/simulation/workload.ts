@@ -3,8 +3,9 @@
  * constrains the checker tightly.
  */
 import { type Clock, isRingraftError, pause, type Random, RingraftError, randomBetween } from '../../src/base/index.js';
-import { type GetResult, type RingraftClient } from '../../src/client/core/index.js';
+import type { GetResult, RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
+import { connectNodeClient } from '../../src/client/routing/index.js';
 import type { OperationRecord } from '../../src/harness/checker/index.js';
 import type { LocalChannel } from '../../src/protocol/transport/index.js';
 import type { Life } from './life.js';
@@ -95,7 +96,8 @@ export class Workload {
   start(): void {
     const { clock } = this.life;
     const { cluster, timeoutMs, door } = this.options;
-    connectClient(this.bus, { cluster, clock, random: this.random, timeoutMs, door }).then(
+    const connect = door === undefined ? connectClient : connectNodeClient;
+    connect(this.bus, { cluster, clock, random: this.random, timeoutMs, door }).then(
       (client) => {
         this.client = client;
         for (let i = 0; i < this.options.concurrency; i++) void this.loop(client, clock);

@@ -233,8 +233,6 @@ export function checkedPair<Pair extends readonly [unknown, unknown]>(pair: Pair
   throw new RingraftError('BAD_REQUEST', 'a pair is a list of a key and its value, nothing else');
 }
 
-type InBatch = { readonly fields: KnownOptions; readonly options: TakenOptions };
-
 const takenFields = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
 /** Reads ignore these fields, because programs often read keys back with the objects that wrote them. */
 const unusedInReads = kindsOfAll(Object.values(takenFields), unused);
@@ -242,10 +240,9 @@ const unusedInReads = kindsOfAll(Object.values(takenFields), unused);
 /**
  * Refuses an option that is placed next to `options` instead of inside it, which would otherwise be silently ignored.
  */
-function inBatchOf(description: OperationDescription): InBatch {
+function inBatchOf(description: OperationDescription): KnownOptions {
   const { takes, access } = description;
-  const options = optionsOf(description);
-  const { kinds } = options.either;
+  const { kinds } = optionsOf(description).either;
   const misplaced = [...kinds.keys()].filter((name) => kinds.get(name)?.isUnused !== true);
   const fields = {
     ...kindsOfAll(misplaced, refused('belongs into the options of the operation')),
@@ -255,10 +252,10 @@ function inBatchOf(description: OperationDescription): InBatch {
     key: anything,
     options: anything,
   };
-  return { fields: knownOptions(fields, 'field'), options };
+  return knownOptions(fields, 'field');
 }
 
-const batchOperations: ReadonlyMap<string, InBatch> = new Map(
+const batchOperations: ReadonlyMap<string, KnownOptions> = new Map(
   Object.values<OperationDescription>(operations).map((description) => [description.method, inBatchOf(description)]),
 );
 
@@ -268,15 +265,6 @@ export function wrongField(operation: BatchOperation): RingraftError | undefined
     return new RingraftError('BAD_REQUEST', 'an operation of a batch is an object');
   }
   const known = batchOperations.get(operation.op);
-  if (known !== undefined) return wrongOption(operation, known.fields);
+  if (known !== undefined) return wrongOption(operation, known);
   return new RingraftError('BAD_REQUEST', unknownName('operation', String(operation.op), [...batchOperations.keys()]));
-}
-
-export function wrongBatchOperation(
-  operation: BatchOperation,
-  bucket: keyof TakenOptions = 'either',
-): RingraftError | undefined {
-  const wrong = wrongField(operation);
-  if (wrong !== undefined || operation.options === undefined) return wrong;
-  return wrongOption(operation.options, (batchOperations.get(operation.op) as InBatch).options[bucket]);
 }

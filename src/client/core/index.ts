@@ -11,7 +11,6 @@ export {
   replicaScanOptions,
   scanOptions,
   transactionOptions,
-  wrongBatchOperation,
   wrongConnectOption,
 } from './accepted-options.js';
 export { batchResult, valueIn } from './batch.js';
@@ -97,7 +96,7 @@ export {
 } from './scan-hooks.js';
 export { Slots } from './slots.js';
 export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './snapshot-reading.js';
-export { nameTrace, type TraceSource, traceNow } from './trace-source.js';
+export { nameTrace, type TraceSource } from './trace-source.js';
 export * from './transactions/fields.js';
 export {
   type BucketOf,

@@ -4,7 +4,7 @@ import { encodeTrace, type Operation, traceParentIn } from '../../protocol/wire/
 /** Returns the `traceparent` of the current caller, or undefined outside a trace. */
 export type TraceSource = () => string | undefined;
 
-export function traceNow(source: TraceSource | undefined): Buffer | undefined {
+function traceNow(source: TraceSource | undefined): Buffer | undefined {
   const parent = source && traceParentIn(source());
   return parent && encodeTrace(parent);
 }

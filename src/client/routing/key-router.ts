@@ -1,8 +1,21 @@
 /** Runs single-key calls: finds the bucket, builds the operation, and passes it to the pipeline or to the replicas. */
-import { type Clock, type Happened, isRingraftError, RingraftError, wrongOption } from '../../base/index.js';
+import {
+  type Clock,
+  type Happened,
+  isRingraftError,
+  maxTimerMs,
+  RingraftError,
+  wrongOption,
+} from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
-import { encodeTrace, type MapBucket, type Operation, traceParentIn } from '../../protocol/wire/index.js';
+import {
+  encodeTrace,
+  type MapBucket,
+  type Operation,
+  type OperationResult,
+  traceParentIn,
+} from '../../protocol/wire/index.js';
 import {
   checkSize,
   isGone,
@@ -13,6 +26,7 @@ import {
   placedIn,
   type ReadOptions,
   readOperation,
+  Slots,
   writeOperation,
 } from '../core/index.js';
 import { optionsIn } from './bucket-names.js';
@@ -27,6 +41,9 @@ import { type CallRouter, RoutedCall } from './routed-call.js';
 import type { RoutingTable } from './routing-table.js';
 import type { Submitter } from './submitter.js';
 import { isUnlookedFor, type UniqueWrites } from './unique/writes.js';
+
+/** The maximum number of concurrent writes with a uniqueness check in one multi-key call. */
+const maxCheckedInBulk = 256;
 
 export type KeyRouterDeps = {
   readonly bus: Bus;
@@ -60,6 +77,8 @@ export function replicaOptionsOf({ method, options }: KeyCall, bucket: MapBucket
 }
 
 export class KeyRouter implements CallRouter {
+  private readonly checkSlots = new WeakMap<object, Slots>();
+
   constructor(private readonly deps: KeyRouterDeps) {}
 
   // Hot path: the methods through which a plain call passes must not create closures.
@@ -173,16 +192,31 @@ export class KeyRouter implements CallRouter {
     routed.pending = undefined;
     if (call.isSettled) return;
     if (pending !== undefined && isUnlookedFor(error)) {
-      this.deps
-        .unique()
-        .write(pending.operation, call.deadlineMs, undefined, routed.scope)
-        .then(
-          (result) => routed.resolve(result),
-          (last: Error) => this.onFailure(routed, last),
-        );
+      this.writeChecked(routed, pending.operation).then(
+        (result) => routed.resolve(result),
+        (last: Error) => this.onFailure(routed, last),
+      );
     } else if (isGone(error) && !(call instanceof OperationCall)) {
       this.deps.waits.afterRemoval(routed, bucket as MapBucket, error, this.resume(routed));
     } else routed.reject(error);
+  }
+
+  /** Runs a write with a uniqueness check. In a multi-key call it waits for a slot, and its timeout starts again. */
+  private async writeChecked({ call, scope }: RoutedCall, operation: Operation): Promise<OperationResult> {
+    const { clock, checkOpen } = this.deps;
+    const unique = this.deps.unique();
+    if (call.bulk === undefined) return unique.write(operation, call.deadlineMs, undefined, scope);
+    const slots = this.checkSlots.get(call.bulk) ?? new Slots(maxCheckedInBulk);
+    this.checkSlots.set(call.bulk, slots);
+    const hasSlot = slots.tryTake() || (await slots.wait(clock, maxTimerMs));
+    try {
+      checkOpen();
+      scope.check();
+      call.deadlineMs = clock.nowMs() + call.timeoutMs;
+      return await unique.write(operation, call.deadlineMs, undefined, scope);
+    } finally {
+      if (hasSlot) slots.release();
+    }
   }
 
   cancel(pending: PendingOperation): Happened {

@@ -94,9 +94,9 @@ export class LeaderlessRouting implements RoutingStrategy {
     if (pending.attempts % nodesPerBackoffStep === 0) pending.silences++;
   }
 
-  onSweep({ sentMs, timeoutMs, attempts, link, sink }: PendingOperation, nowMs: number): void {
+  onSweep({ sentMs, timeoutMs, attempts, backOffs, link, sink }: PendingOperation, nowMs: number): void {
     const patienceMs = Math.min(patienceShare * timeoutMs, attemptTimeout.delayMs(0));
-    if (attempts > 1 || (link !== undefined && nowMs - sentMs >= patienceMs)) sink.onDelay?.();
+    if (attempts > 1 || backOffs > maxHops || (link !== undefined && nowMs - sentMs >= patienceMs)) sink.onDelay?.();
   }
 
   deadlineError(pending: PendingOperation, isConnected: boolean): RingraftError {

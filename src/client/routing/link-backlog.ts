@@ -24,6 +24,10 @@ export class LinkBacklog {
     private readonly clock: Clock,
   ) {
     this.traffic = trafficOf(bus, 'client');
+    // A round trip on a lost connection may never end.
+    bus.onConnectionChange((lane) => {
+      if (lane === 'client') this.roundTrip = undefined;
+    });
   }
 
   /** The position of what has just been published, or 0 if the uplink has no backlog. */
@@ -59,6 +63,7 @@ export class LinkBacklog {
     const startMs = this.clock.nowMs();
     this.roundTrip = { startMs, movedBytes: this.traffic.movedBytes, movedMs: Number.NEGATIVE_INFINITY };
     const end = (): void => {
+      if (this.roundTrip?.startMs !== startMs) return;
       this.roundTrip = undefined;
       this.drainedMs = startMs;
     };

@@ -14,6 +14,7 @@ import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
   decodeResultBatch,
   isStampRefusal,
+  OperationKind,
   type OperationResult,
   OrderRefusal,
   okCode,
@@ -90,7 +91,7 @@ export class OperationPipeline {
   submit(pending: PendingOperation): void {
     if (pending.state === OperationState.Settled) return;
     if (pending.takesSequence) pending.shard = this.parts.routes.routeAt(pending.ringPosition).sessionShard;
-    if ((pending.takesSequence && this.waiting.has(pending.shard)) || !this.tryAdmit(pending))
+    if ((this.waiting.has(pending.shard) && needsCapacity(pending)) || !this.tryAdmit(pending))
       this.waiting.add(pending);
   }
 
@@ -112,7 +113,7 @@ export class OperationPipeline {
 
   private readonly tryAdmit = (pending: PendingOperation): boolean => {
     if (pending.takesSequence) {
-      if (!this.sequences.hasCapacity(pending.shard)) return false;
+      if (!this.sequences.hasCapacity(pending.shard) && needsCapacity(pending)) return false;
       pending.operation.sequence = this.sequences.take(pending.shard);
     }
     this.live.add(pending);
@@ -446,6 +447,10 @@ export class OperationPipeline {
     for (const pending of this.waiting.takeAll()) this.fail(pending, closedError(pending));
   }
 }
+
+/** A lease renewal does not go through the log, so no session keeps its response. */
+const needsCapacity = (pending: PendingOperation): boolean =>
+  pending.takesSequence && pending.operation.kind !== OperationKind.RenewLease;
 
 /** The operation waits for its chain. */
 function hold(pending: PendingOperation): void {

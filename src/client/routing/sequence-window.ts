@@ -7,8 +7,8 @@
  * 1. Sequences start at 1 and are never reused.
  * 2. `ackedBelow(shard)` never decreases, and no write to that shard with a lower sequence is ever sent again. Nodes
  *    forget the responses below it and permanently refuse such writes.
- * 3. A shard's window, from its lowest unsettled sequence on, has at most `maxSpan` sequences. A node keeps at least
- *    that many responses per session, so it never forgets one that a retry may need.
+ * 3. A shard's window, from its lowest unsettled sequence on, has at most `maxSpan` logged writes. A node keeps at
+ *    least that many responses per session, so it never forgets one that a retry may need.
  * 4. A split may move a write to another shard than the one it was numbered for, and the new shard inherits the
  *    sessions of its parent. So `ackedBelow` of the shards involved waits for their writes that were unsettled then.
  */

@@ -6,6 +6,7 @@
 import test from '#ava';
 import { featureLevels, isRingraftError, RingraftError } from '../../../../src/base/index.js';
 import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { refusal } from '../../../support/fake-cluster.js';
 
 test('a hundred gets of one turn to one node are one message', async (t) => {
   const { clock, cluster, client } = await startFixture();
@@ -186,4 +187,30 @@ test('no timer is left when nothing is in flight', async (t) => {
   await clock.until(client.put('default', 'k', 'v'));
   await clock.advance(100);
   t.is(clock.armed, 0);
+});
+
+test('below feature level 16, a burst on one key keeps its order through a refusal, in few messages', async (t) => {
+  const { clock, cluster, client } = await startFixture();
+  const values = Array.from({ length: 200 }, (_, at) => String(at));
+  const seen: string[] = [];
+  cluster.script = ({ requestId, value, callSequence }) => {
+    t.falsy(callSequence);
+    if (cluster.batches.length === 2) return refusal(requestId, 'BUSY');
+    seen.push(value.toString());
+    return undefined;
+  };
+  await clock.until(Promise.all(values.map((value) => client.put('default', 'k', value))));
+  t.deepEqual(seen, values);
+  t.is(cluster.batches.length, 4);
+});
+
+test('below feature level 16, a long burst of alternating writes and reads does not time out', async (t) => {
+  const { clock, client } = await startFixture({ timeoutMs: 500 });
+  const pair = async (_: unknown, at: number): Promise<number> => {
+    const [, read] = await Promise.all([client.put('default', 'k', String(at)), client.get('default', 'k')]);
+    return Number(read?.value);
+  };
+  const read = await clock.until(Promise.all(Array.from({ length: 400 }, pair)));
+  t.deepEqual(read.slice(0, 3), [0, 1, 2]);
+  t.true(read.every((value, at) => value >= at));
 });

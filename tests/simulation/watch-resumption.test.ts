@@ -3,6 +3,7 @@
  * current while a shard is silent. Method: a store on a simulated cluster.
  */
 import test from '#ava';
+import { serve } from './scenario-service.js';
 import { bucketKinds, storeScenario } from './store-scenario.js';
 
 test.serial(
@@ -25,9 +26,9 @@ test.serial(
   storeScenario({ founders: 2, shards: 4, management: { downAfterMs: 600_000 } }, async (t, s, { store }) => {
     const replicas = bucketKinds.map((name) => store.bucket(name).replica());
     const outages = bucketKinds.map(() => 0);
-    for (const { life } of s.cluster.founders) {
+    for (const node of s.cluster.founders) {
       await s.until(() => replicas.every(({ isCurrent }) => isCurrent), 20_000, 'the replicas are current');
-      life?.pause();
+      node.crash(false);
       await s.run(3000);
       const current = new Set<number>();
       for (let look = 0; look < 200; look++) {
@@ -35,7 +36,9 @@ test.serial(
         await s.run(25);
       }
       for (const [at, count] of outages.entries()) if (!current.has(at)) outages[at] = count + 1;
-      life?.resume();
+      node.start();
+      await s.rest('the node is back');
+      await serve(s, node);
     }
     t.deepEqual(outages, [2, 1, 2], 'an ordered bucket is in one shard');
   }),

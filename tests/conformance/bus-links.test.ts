@@ -12,6 +12,8 @@ import { until } from '../support/until.js';
 
 /** 2 Mbit/s. */
 const bytesPerMs = 250;
+/** Longer than two limits on silence, because the server's first ping interrupts one. */
+const transferBytes = 6000 * bytesPerMs;
 const patient = { name: 'test', connectTimeoutMs: 60_000 };
 
 async function listen(t: ExecutionContext, onSocket: (socket: Socket) => void): Promise<string> {
@@ -34,7 +36,7 @@ function throttle(from: Socket, to: Socket): void {
 }
 
 testDialling('2 Mbit/s carries a backlog and a large message, in both directions', async (t, { connectBus }) => {
-  const server = await startNatsServer();
+  const server = await startNatsServer('max_payload: 2MB');
   t.teardown(() => server.stop());
   const slowUrl = await listen(t, (near) => {
     const far = connect(server.port, '127.0.0.1');
@@ -52,7 +54,7 @@ testDialling('2 Mbit/s carries a backlog and a large message, in both directions
     let received = 0;
     to.subscribe('client', subject, () => received++);
     await to.flush('client');
-    for (let at = 0; at < count; at++) from.publish('client', subject, Buffer.alloc(1_000_000 / count));
+    for (let at = 0; at < count; at++) from.publish('client', subject, Buffer.alloc(transferBytes / count));
     await from.flush('client');
     await to.flush('client');
     t.is(received, count);

@@ -6,7 +6,7 @@
 import test from '#ava';
 import { levelFor, newestFeatureLevel } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
-import { type KeyClient } from '../../src/client/core/index.js';
+import type { KeyClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { copiesRest } from './leaderless-scenario.js';
 import { Life } from './life.js';
@@ -119,7 +119,9 @@ test(
     s.cut(['n1', 'n2', 'user'], farSide);
     let sent = 0;
     s.network.watch = ({ message }) => message.subject !== 'kv.incr.counter' || ++sent > 0;
-    const outcomes = await s.wait(Promise.allSettled(Array.from({ length: 30 }, () => client.incr('counter', 'a', 1))));
+    const outcomes = await s.wait(
+      Promise.allSettled(Array.from({ length: 30 }, (_, at) => client.incr('counter', `k${at}`, 1))),
+    );
     const lost = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason.happened] : []));
     t.is(sent, 30);
     t.deepEqual([...new Set(lost)], ['unknown']);

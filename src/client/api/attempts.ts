@@ -137,8 +137,8 @@ export class Attempts {
     try {
       await this.deps.bus.flush('client');
       this.roundTripMs = Math.max(this.roundTripMs, beganMs);
-    } catch (error) {
-      if (!isRingraftError(error)) throw error;
+    } catch {
+      // The connection is lost, which `onDisconnected` handles.
     }
     this.roundTripDueMs = beganMs + roundTripIntervalMs;
   }

@@ -4,6 +4,7 @@
  */
 import { checkedOptions, messageOf, RingraftError } from '../../base/index.js';
 import type { Where } from '../../protocol/indexes/index.js';
+import { maxPublicBatch } from '../../protocol/wire/index.js';
 import {
   type BatchOperation,
   type BatchResult,
@@ -31,7 +32,9 @@ import { ApiTransport, type ApiTransportDeps } from './transport.js';
 export type RequestsParts = ApiTransportDeps & { readonly timeoutMs: number; readonly ownsBus: boolean };
 
 /** Three full batches keep a node busy. */
-const maxBulkInFlight = 3000;
+const maxBulkBatches = 3;
+/** A full batch counts as this many calls of `maxInFlight`. */
+const slotsPerBatch = 100;
 
 export class RequestsClient extends CoreClient implements KeyClient {
   protected readonly calls: CallScheduler;
@@ -43,6 +46,7 @@ export class RequestsClient extends CoreClient implements KeyClient {
     const { clock, random, timeoutMs, traceparent, maxInFlight } = parts;
     super({ timeoutMs, traceparent, copiesArguments: true });
     this.transport = new ApiTransport(parts);
+    const maxBulkInFlight = maxPublicBatch * Math.min(maxBulkBatches, Math.ceil(maxInFlight / slotsPerBatch));
     this.calls = orderedCalls(this.transport, clock, random, { maxInFlight, maxBulkInFlight });
     this.snapshots = new OpenSnapshots(clock);
   }

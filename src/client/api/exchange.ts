@@ -5,19 +5,17 @@
  * 1. A request is settled exactly once, and nothing is sent for it afterwards.
  * 2. A request that may have been executed is retried only if it is idempotent, such as a read or a write with a
  *    request id.
- * 3. There is no timer per request. One sweep runs while there are any requests.
  */
-import { type Clock, isRingraftError, QueueDelay, type Random, RingraftError, type Timer } from '../../base/index.js';
+import { type Clock, isRingraftError, QueueDelay, type Random, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import { orderHeader, orderText } from '../../protocol/wire/index.js';
 import {
   abortedError,
   attemptTimeout,
   type Call,
-  LiveList,
+  LiveRequests,
   nodesPerBackoffStep,
   refusalBackoff,
-  sweepIntervalMs,
   type TraceSource,
   waitingSweepIntervalMs,
 } from '../core/index.js';
@@ -47,14 +45,18 @@ const maxFailoverWaitMs = 2000;
 
 export class Exchange {
   private readonly attempts: Attempts;
-  private readonly live = new LiveList<PendingRequest>();
+  private readonly live: LiveRequests<PendingRequest>;
   private readonly ranges: WeightedWindow;
   private readonly delay = new QueueDelay();
-  private timer: Timer | undefined;
-  private isClosed = false;
+  private readonly onUnparked: (() => void)[] = [];
 
   constructor(private readonly deps: ExchangeDeps) {
     const { bus, clock, prefix, maxInFlight } = deps;
+    this.live = new LiveRequests(
+      clock,
+      (nowMs) => this.sweep(nowMs),
+      () => this.attempts.needsSweep,
+    );
     this.ranges = new WeightedWindow(clock, (pending) => this.send(pending), maxInFlight);
     this.attempts = new Attempts({
       bus,
@@ -64,7 +66,7 @@ export class Exchange {
       onDeaf: (error) => this.failAll(error),
     });
     bus.onConnectionChange((lane, isConnected) => {
-      if (lane !== 'client' || this.isClosed) return;
+      if (lane !== 'client' || this.live.isClosed) return;
       this.attempts.onDisconnected();
       if (isConnected) this.onConnected();
     });
@@ -75,8 +77,13 @@ export class Exchange {
     return this.live.size;
   }
 
+  /** Resolves when no write waits for a connection, a roll call or the attribution of a denial. */
+  async untilUnparked(): Promise<void> {
+    if (this.live.all.some(isParkedWrite)) await new Promise<void>((resolve) => this.onUnparked.push(resolve));
+  }
+
   checkOpen(): void {
-    if (this.isClosed) throw new RingraftError('CLOSED', 'the client is closed');
+    if (this.live.isClosed) throw new RingraftError('CLOSED', 'the client is closed');
   }
 
   /** Sends a request that has no place in the order of calls. Rejects with its error, or with why no response came. */
@@ -128,7 +135,7 @@ export class Exchange {
     const { refusal } = this.attempts.subscription;
     if (refusal !== undefined) throw refusal;
     this.live.add(pending);
-    this.timer ??= this.deps.clock.after(sweepIntervalMs, this.sweep);
+    this.live.scheduleSweep();
     return pending;
   }
 
@@ -235,7 +242,10 @@ export class Exchange {
       this.onRefusal(pending, attempt, error);
       return false;
     }
+    const { apiCall, call } = pending;
     pending.isDecided = true;
+    // A revocation is not deduplicated, so another attempt could still end the next lease of that name.
+    if (pending.isUncertain && call && apiCall instanceof KeyApiCall) call.mayRecur = apiCall.request.name === 'revoke';
     this.settle(pending);
     pending.outcome.succeed(result);
     return true;
@@ -283,19 +293,17 @@ export class Exchange {
     for (const pending of this.live.all.filter(isMeant)) if (isMeant(pending)) this.send(pending);
   }
 
-  private readonly sweep = (): void => {
-    const { bus, clock } = this.deps;
-    const nowMs = clock.nowMs();
+  private sweep(nowMs: number): void {
     this.attempts.sweep(nowMs);
-    for (const pending of this.live.all.filter(({ dueMs, deadlineMs }) => nowMs >= Math.min(dueMs, deadlineMs))) {
-      if (nowMs >= pending.deadlineMs) this.fail(pending, pending.timeoutError(bus.isConnected('client')));
-      else if (nowMs < pending.dueMs) continue;
-      else if (pending.state === RequestState.Sent) this.onOverdue(pending, nowMs);
+    this.live.forEach((pending) => {
+      if (nowMs >= pending.deadlineMs) this.fail(pending, pending.timeoutError(this.deps.bus.isConnected('client')));
+      if (nowMs < pending.dueMs) return;
+      if (pending.state === RequestState.Sent) this.onOverdue(pending, nowMs);
       else this.send(pending);
-    }
-    const isNeeded = this.live.size > 0 || this.attempts.needsSweep;
-    this.timer = isNeeded ? clock.after(sweepIntervalMs, this.sweep) : undefined;
-  };
+    });
+    if (this.onUnparked.length === 0 || this.live.all.some(isParkedWrite)) return;
+    for (const resolve of this.onUnparked.splice(0)) resolve();
+  }
 
   private onOverdue(pending: PendingRequest, nowMs: number): void {
     const { attempts, delay } = this;
@@ -346,12 +354,14 @@ export class Exchange {
 
   /** Fails everything with CLOSED. */
   close(): void {
-    this.isClosed = true;
-    this.timer?.cancel();
+    this.live.close();
     this.attempts.close();
     this.failAll(new RingraftError('CLOSED', 'the client was closed'));
   }
 }
+
+const isParkedWrite = ({ apiCall, state }: PendingRequest): boolean =>
+  state === RequestState.Waiting && apiCall.isWrite;
 
 const isOrderedWrite = ({ apiCall, call }: PendingRequest): boolean => apiCall.isWrite && Boolean(call?.writer);
 

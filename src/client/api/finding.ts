@@ -24,10 +24,8 @@ import {
 import type { ApiCall, Outgoing } from './api-call.js';
 import { CancellableRead } from './cancellation.js';
 import type { Exchange } from './exchange.js';
-import { isProtobuf, protobufHeaders } from './form-call.js';
+import { checkedResponse, FormCall, protobufHeaders } from './form-call.js';
 import type { Place } from './key-call.js';
-import { FormChoice } from './request-forms.js';
-import { decodeAnswer, errorIn, errorOf } from './responses.js';
 import { type Page, readPage, withPrefixAdvice } from './scan-call.js';
 import { behindBucket } from './watch-call.js';
 
@@ -42,63 +40,44 @@ type FindParameters = Pick<FindOptions, 'prefix' | 'reverse' | 'keysOnly' | 'aft
   readonly rank?: Buffer;
 };
 
-class FindCall<T> implements ApiCall<T> {
+class FindCall<T> extends FormCall implements ApiCall<T> {
   readonly isWrite = false;
   readonly isRepeatable = true;
   readonly weight: number;
   readonly timeoutFactor = 4;
-  private readonly subject: string;
-  private readonly form: FormChoice;
+  protected readonly subject: string;
 
   constructor(
-    private readonly place: Place,
+    { prefix, bucket, forms }: Place,
     private readonly asked: FindParameters,
     private readonly readAnswer: (message: BusMessage, subject: string, bucket: string) => T,
   ) {
-    const { prefix, bucket, forms } = place;
+    super(forms, bucket);
     const { limit } = asked;
     this.weight = limit === undefined ? countWeight : scanWeight(limit);
     this.subject = `${prefix}.find.${bucket}`;
-    this.form = new FormChoice(forms, bucket, this.subject);
   }
 
-  message(timeoutMs: number): Outgoing {
+  protected bodyForm(timeoutMs: number): Outgoing {
+    const { where, prefix, ...options } = this.asked;
+    const fields = { ...options, where: JSON.stringify(where), prefix: asBytes(prefix), timeoutMs };
+    return { subject: this.subject, payload: encodePublicRequest('KvFindRequest', fields), headers: protobufHeaders };
+  }
+
+  protected keyForm(timeoutMs: number): Outgoing | string {
     const { where, prefix, rank, ...options } = this.asked;
-    const conditions = JSON.stringify(where);
-    const keys = asBytes(prefix);
-    const inSubject = this.form.isInSubject ? behindBucket({ prefix: keys, isExact: false }) : '';
-    if (inSubject === undefined && !this.form.tryOther(false)) {
-      const { bucket } = this.place;
-      const message = `this user may name keys of bucket ${bucket} only in a subject, and the prefix does not fit into one`;
-      throw new RingraftError('DENIED', message, { fields: { bucket } });
-    }
-    if (!this.form.isInSubject) {
-      const fields = {
-        ...options,
-        where: conditions,
-        prefix: keys,
-        timeoutMs,
-        ...(rank === undefined ? {} : { rank }),
-      };
-      return { subject: this.subject, payload: encodePublicRequest('KvFindRequest', fields), headers: protobufHeaders };
-    }
+    const inSubject = behindBucket({ prefix: asBytes(prefix), isExact: false });
+    if (inSubject === undefined) return 'the prefix does not fit into one';
     const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
     for (const [name, value] of Object.entries(options)) {
       if (value !== undefined) headers[requestHeaders[name as keyof typeof options]] = String(value);
     }
     if (rank !== undefined) headers[`${requestHeaders.rank}-B64`] = rank.toString('base64');
-    return { subject: `${this.subject}.${inSubject}`, payload: Buffer.from(conditions), headers };
+    return { subject: `${this.subject}.${inSubject}`, payload: Buffer.from(JSON.stringify(where)), headers };
   }
 
   read(message: BusMessage): T {
-    const { bucket } = this.place;
-    const error = isProtobuf(message) ? undefined : errorIn(message);
-    if (error !== undefined) throw errorOf(error, bucket);
-    return this.readAnswer(message, this.subject, bucket);
-  }
-
-  tryOtherForm(): boolean {
-    return this.form.tryOther(true);
+    return this.readAnswer(message, this.subject, this.bucket);
   }
 }
 
@@ -107,11 +86,10 @@ const asBytes = (key: Key | undefined): Buffer =>
 
 /** Parses a count or a rank. Returns undefined if the key to rank is not among the results. */
 function readNumber(message: BusMessage, subject: string, bucket: string): number | undefined {
-  if (!isProtobuf(message)) {
+  const answer = checkedResponse('KvAnswer', message, subject, bucket);
+  if (answer === undefined) {
     return message.headers?.[answerHeaders.found] === 'false' ? undefined : Number(message.payload.toString());
   }
-  const answer = decodeAnswer('KvAnswer', message, subject, false);
-  if (answer.error) throw errorOf(answer.error, bucket);
   return answer.found === false ? undefined : (answer.rank ?? answer.count ?? 0);
 }
 

@@ -21,8 +21,8 @@ import { senseless } from './responses.js';
 
 /** After a node has refused a key's batch, as nodes up to release 0.3 do, none is sent to the bucket for this long. */
 export const unsupportedMs = 10_000;
-/** With such nodes, the rest of a burst is sent at once after this many round trips, or it would time out. */
-export const maxStepsWithoutSupport = 16;
+/** Where order is not promised, the rest of a burst is sent at once after this many round trips, or it would time out. */
+export const maxBestEffortSteps = 16;
 const keyBatchHeaders = { ...protobufHeaders, [keyBatchHeader]: 'true' };
 
 type Requests = readonly PendingKeyRequest[];
@@ -34,14 +34,15 @@ function leading(requests: Requests, matches: (pending: PendingKeyRequest) => bo
 }
 
 const isWrite = ({ apiCall }: PendingKeyRequest): boolean => apiCall.isWrite;
-export const isAbandoned = ({ isDecided, happened }: PendingRequest): boolean => !isDecided && happened === 'unknown';
+export const isAbandoned = ({ isDecided, happened, call }: PendingRequest): boolean =>
+  isDecided ? call?.mayRecur === true : happened === 'unknown';
 
 export class KeyBatch implements Carrier, AttemptHandler {
   /** The position of the first request that is not settled. */
   private first = 0;
   private isDeferred = false;
   private needsFence = false;
-  private stepsWithoutSupport = 0;
+  private bestEffortSteps = 0;
   /** The subjects that NATS has denied, or on which no node listens. */
   private readonly unusable = new Set<string>();
 
@@ -81,7 +82,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
     const step = isSupported ? this.longestStep(due) : this.plainStep(due);
     const reads = leading(due, (pending) => !isWrite(pending));
     let alone = reads.length > 0 ? reads : due.slice(0, 1);
-    if (!isSupported && ++this.stepsWithoutSupport > maxStepsWithoutSupport) {
+    if ((!isSupported || this.place.isLeaderless) && ++this.bestEffortSteps > maxBestEffortSteps) {
       alone = due;
       for (const pending of due)
         pending.carrier = { take: (_, atMs) => exchange.sendAlone(pending, atMs), onSettled: () => this.take() };
@@ -146,7 +147,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
       () => (isLimited ? inSubject(name, same) : inBody(name, same)),
       () => (isLimited ? inBody(name, same) : inSubject(name, same)),
       () => inBody('batch', due),
-      () => inSubject('txn', transactional()),
+      () => inSubject('txn', this.place.isLeaderless ? [] : transactional()),
     ];
     let best: Step | undefined;
     for (const candidate of candidates) {
@@ -188,6 +189,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
     const response = batchResponseIn(message, subject, this.place.bucket);
     const results = response instanceof RingraftError ? [] : (response.results ?? []);
     if (results.length > 0 && results.length <= requests.length) {
+      if (results.some(({ error }) => !error)) exchange.noteDelay(attempt);
       results.forEach((result, at) => void takeResult(exchange, attempt, at, result));
       // The node has not executed the operations whose results might not have fitted.
       for (const pending of attempt.awaiting) exchange.redirect(pending);

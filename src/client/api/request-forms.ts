@@ -42,37 +42,3 @@ export class RequestForms {
     this.limitedBuckets.clear();
   }
 }
-
-/**
- * Chooses the form of one request. Each form is tried at most once, and a form that is known to be denied is skipped.
- */
-export class FormChoice {
-  /** Decided only when the request is sent, because another request may learn the permissions in the meantime. */
-  private isKeyForm: boolean | undefined = undefined;
-  private hasSwitched = false;
-
-  constructor(
-    private readonly forms: RequestForms,
-    private readonly bucket: string,
-    /** The subject of the body form. */
-    private readonly subject: string,
-  ) {}
-
-  /** Whether the request uses the key form. */
-  get isInSubject(): boolean {
-    this.isKeyForm ??= this.forms.isLimited(this.bucket);
-    return this.isKeyForm;
-  }
-
-  /**
-   * Switches forms after the current one was denied or cannot express the request. Returns false if there is no other
-   * to try.
-   */
-  tryOther(isRefused: boolean): boolean {
-    if (isRefused && !this.isInSubject) this.forms.noteRefusal(this.bucket, this.subject);
-    if (this.hasSwitched || (this.isInSubject && this.forms.isRefused(this.subject))) return false;
-    this.hasSwitched = true;
-    this.isKeyForm = !this.isInSubject;
-    return true;
-  }
-}

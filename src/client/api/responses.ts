@@ -25,14 +25,13 @@ import {
   KeyChange,
   Mark,
   mergedHeaders,
-  missingKeyMessage,
-  missingLeaseMessage,
   type OperationResult,
   type PublicAnswerName,
   type PublicError,
   type PublicKeyAnswer,
 } from '../../protocol/wire/index.js';
-import { consistencies, levelOf, optionRefusedIn } from '../core/index.js';
+import { consistencies, levelOf } from '../core/index.js';
+import { reasonOf } from './released-errors.js';
 
 /** The error for a malformed response, which leaves the outcome of a write unknown. */
 export const senseless = (subject: string, why: string, isWrite: boolean): RingraftError =>
@@ -56,20 +55,15 @@ export function decodeAnswer<Name extends PublicAnswerName>(
 
 const isErrorCode = (code: unknown): code is ErrorCode => errorCodes.includes(code as ErrorCode);
 
-/** The public errors have no field for the unique index that refused a write, but their messages name it. */
-const namesIndex = /another key has the same (\S+) \(|, and unique index (\S+) holds at most \d+ of one key; /;
-
-export function errorOf(
-  { code, message, happened, revision, context, scope }: PublicError,
-  bucket: string,
-): RingraftError {
+export function errorOf(error: PublicError, bucket: string): RingraftError {
+  const { code, message, happened, revision, context, scope } = error;
   const said = message || `the node answered ${code}`;
   if (code === 'CONFLICT' && context == null && happened !== 'unknown') return new ConflictError(said, revision ?? 0);
-  const option = code === 'BAD_REQUEST' ? optionRefusedIn(said) : undefined;
-  const named = code === 'NOT_UNIQUE' || code === 'TOO_LARGE' ? namesIndex.exec(said) : null;
+  const { missing, option, index } = reasonOf(error);
   const fields = {
-    ...(named !== null && { index: named[1] ?? named[2] }),
-    ...(option !== undefined && { option }),
+    ...(index != null && { index }),
+    ...(option != null && { option }),
+    ...(missing != null && { missing }),
     ...(code === 'NOT_FOUND' && { bucket }),
     ...(code === 'DENIED' && scope != null && { scope }),
     ...(code === 'CONFLICT' && context != null && { context }),
@@ -89,8 +83,7 @@ export function resultOf(answer: PublicKeyAnswer, bucket: string): OperationResu
   const result = blankResult();
   noteMerged(result, error ?? answer);
   if (error) {
-    const { message } = error;
-    const isKeyMissing = error.consistency != null || message === missingKeyMessage || message === missingLeaseMessage;
+    const isKeyMissing = error.consistency != null || ['key', 'lease'].includes(reasonOf(error).missing ?? '');
     if (error.code !== 'NOT_FOUND' || !isKeyMissing) throw errorOf(error, bucket);
     noteServed(result, error);
     return result;
@@ -193,6 +186,9 @@ export function errorIn({ headers = {}, payload }: BusMessage): PublicError | un
     copies: wholeNumber(fields.copies) ?? null,
     quorum: textOf(fields.quorum) ?? null,
     overlap: fields.overlap === true,
+    missing: textOf(fields.missing) ?? null,
+    option: textOf(fields.option) ?? null,
+    index: textOf(fields.index) ?? null,
   };
 }
 

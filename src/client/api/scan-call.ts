@@ -12,10 +12,9 @@ import {
 } from '../../protocol/wire/index.js';
 import type { ScanBounds } from '../core/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
-import { isProtobuf, protobufHeaders } from './form-call.js';
+import { checkedResponse, FormCall, protobufHeaders } from './form-call.js';
 import type { Place } from './key-call.js';
-import { FormChoice } from './request-forms.js';
-import { decodeAnswer, errorIn, errorOf, parseObject, senseless } from './responses.js';
+import { type decodeAnswer, parseObject, senseless } from './responses.js';
 
 export type PageRequest = {
   readonly bounds: ScanBounds;
@@ -58,46 +57,45 @@ export function tokensOf(prefix: Buffer): string {
   return tokens;
 }
 
-export class ScanCall implements ApiCall<Page> {
+export class ScanCall extends FormCall implements ApiCall<Page> {
   readonly isWrite = false;
   readonly isRepeatable = true;
   readonly weight: number;
   readonly timeoutFactor: number;
-  private readonly subject: string;
-  private readonly form: FormChoice;
+  protected readonly subject: string;
 
   constructor(
-    private readonly place: Place,
+    { prefix, bucket, forms }: Place,
     private readonly asked: PageRequest,
   ) {
-    const { prefix, bucket, forms } = place;
+    super(forms, bucket);
     this.weight = scanWeight(asked.limit);
     // Each copy of a request takes its own snapshot, so this one is resent only after a node's time for a page is over.
     this.timeoutFactor = asked.snapshot === true ? 8 : 4;
     this.subject = `${prefix}.scan.${bucket}`;
-    this.form = new FormChoice(forms, bucket, this.subject);
   }
 
-  message(timeoutMs: number): Outgoing {
-    const { bounds, prefix, filter, reverse, keysOnly, limit, consistency, available, snapshot } = this.asked;
-    const { gte, lt } = bounds;
-    const lifetimes = this.asked.lifetimes || null;
-    if (!this.form.isInSubject) {
-      const options = { reverse, keysOnly, limit, timeoutMs, lifetimes, consistency: consistency ?? null };
-      const fields = {
-        ...options,
-        available: available ?? null,
-        gte,
-        lt: lt ?? null,
-        filter: filter ?? null,
-        ...snapshotFields(snapshot),
-      };
-      return {
-        subject: this.subject,
-        payload: encodePublicRequest('KvScanRequest', fields),
-        headers: protobufHeaders,
-      };
-    }
+  protected bodyForm(timeoutMs: number): Outgoing {
+    const { bounds, filter, reverse, keysOnly, limit, lifetimes, consistency, available, snapshot } = this.asked;
+    const fields = {
+      reverse,
+      keysOnly,
+      limit,
+      timeoutMs,
+      lifetimes: lifetimes || null,
+      consistency: consistency ?? null,
+      available: available ?? null,
+      gte: bounds.gte,
+      lt: bounds.lt ?? null,
+      filter: filter ?? null,
+      ...snapshotFields(snapshot),
+    };
+    return { subject: this.subject, payload: encodePublicRequest('KvScanRequest', fields), headers: protobufHeaders };
+  }
+
+  protected keyForm(timeoutMs: number): Outgoing {
+    const { prefix, filter, reverse, keysOnly, limit, lifetimes, consistency, available, snapshot } = this.asked;
+    const { gte, lt } = this.asked.bounds;
     const headers: Record<string, string> = {
       [requestHeaders.timeoutMs]: String(timeoutMs),
       [requestHeaders.limit]: String(limit),
@@ -115,11 +113,7 @@ export class ScanCall implements ApiCall<Page> {
   }
 
   read(message: BusMessage): Page {
-    return readPage(message, this.subject, this.place.bucket);
-  }
-
-  tryOtherForm(): boolean {
-    return this.form.tryOther(true);
+    return readPage(message, this.subject, this.bucket);
   }
 }
 
@@ -158,11 +152,7 @@ export class SnapshotNoticeCall implements ApiCall<Page> {
 
 /** Parses a page. Throws if the response is an error. */
 export function readPage(message: BusMessage, subject: string, bucket: string): Page {
-  const hasProtobuf = isProtobuf(message);
-  const error = hasProtobuf ? undefined : errorIn(message);
-  if (error !== undefined) throw errorOf(error, bucket);
-  const answer = hasProtobuf ? decodeAnswer('KvScanAnswer', message, subject, false) : jsonPage(message, subject);
-  if (answer.error) throw errorOf(answer.error, bucket);
+  const answer = checkedResponse('KvScanAnswer', message, subject, bucket) ?? jsonPage(message, subject);
   const pairs = (answer.items ?? []).map(
     ({ key, value, revision, siblings, expiresAtMs, lease, leaseRevision, memberExpiries }) => ({
       key: key ? asBuffer(key) : emptyBytes,

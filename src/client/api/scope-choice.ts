@@ -15,7 +15,7 @@ import type { RequestForms } from './request-forms.js';
 
 export class ScopeChoice {
   private readonly ofBuckets: string;
-  /** The current subject comes first. They are ordered when the request is first sent, as in `FormChoice`. */
+  /** The current subject comes first. They are ordered when the request is first sent, as in `FormCall`. */
   private untried: string[] | undefined;
 
   /** `root` is `<prefix>.txn`. */
@@ -58,6 +58,7 @@ export class ScopeChoice {
   explained(error: unknown): unknown {
     if (!isRingraftError(error, 'DENIED')) return error;
     const details = { happened: error.happened, cause: error };
+    // Only a node of release 0.2 says this: it takes the mark for the name of a bucket.
     if (error.message.startsWith(`the subject allows keys of bucket ${scopeMark} alone`)) {
       const needed = `feature level ${levelFor('scopedTransactions')} is needed for an application's transaction over several buckets`;
       return new RingraftError('CONFIG', `${needed}; a node has an older release: update all nodes`, details);

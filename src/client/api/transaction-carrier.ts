@@ -12,7 +12,7 @@ import { encodePublicRequest } from '../../protocol/wire/index.js';
 import { maxPipelinedTransactions, type TransactionCall } from '../core/index.js';
 import type { Attempt, AttemptHandler } from './attempt.js';
 import type { AutoBatcherDeps } from './auto-batcher.js';
-import { isAbandoned, maxStepsWithoutSupport, unsupportedMs } from './key-batch.js';
+import { isAbandoned, maxBestEffortSteps, unsupportedMs } from './key-batch.js';
 import { type Carrier, type PendingRequest, RequestState } from './pending-request.js';
 import { decodeAnswer, errorOf } from './responses.js';
 import { nodeTimeMs } from './times.js';
@@ -55,7 +55,7 @@ export class TransactionCarrier implements Carrier, AttemptHandler {
     if (head?.state !== RequestState.Gathered) return;
     const nowMs = clock.nowMs();
     const isSupported = nowMs >= head.apiCall.place.keyBatchesDueMs;
-    if (!isSupported && ++this.stepsWithoutSupport > maxStepsWithoutSupport) {
+    if (!isSupported && ++this.stepsWithoutSupport > maxBestEffortSteps) {
       for (const pending of this.requests.slice(this.first)) {
         pending.carrier = undefined;
         exchange.send(pending);

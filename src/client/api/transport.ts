@@ -91,6 +91,7 @@ export class ApiTransport implements Transport {
   }
 
   async flush(): Promise<void> {
+    await this.exchange.untilUnparked();
     // Batches leave at the end of the turn.
     await new Promise<void>((resolve) => this.deps.clock.defer(resolve));
     await this.deps.bus.flush('client');

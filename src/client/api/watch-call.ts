@@ -1,6 +1,6 @@
 /** The watch request, with a protobuf body or with the prefix in the subject, and the parsing of its response. */
 import { isUtf8 } from 'node:buffer';
-import { asBuffer, bytesOfField, bytesOfShown, emptyBytes, RingraftError } from '../../base/index.js';
+import { asBuffer, bytesOfField, bytesOfShown, emptyBytes } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   encodePublicRequest,
@@ -19,9 +19,9 @@ import {
 } from '../../protocol/wire/index.js';
 import type { Outgoing } from './api-call.js';
 import { cancelSubjectOf } from './cancellation.js';
-import { isProtobuf, protobufHeaders } from './form-call.js';
-import { FormChoice, type RequestForms } from './request-forms.js';
-import { decodeAnswer, errorIn, errorOf, parseObject, senseless } from './responses.js';
+import { checkedResponse, FormCall, protobufHeaders } from './form-call.js';
+import type { RequestForms } from './request-forms.js';
+import { type decodeAnswer, parseObject, senseless } from './responses.js';
 
 /** Which keys are watched. */
 export type Watched = {
@@ -81,20 +81,18 @@ export type WatchParameters = Watched & {
   readonly settled?: string | undefined;
 };
 
-export class WatchCall {
-  /** The subject of the body form. */
-  private readonly subject: string;
+export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: string | undefined]> {
+  protected readonly subject: string;
   private readonly subjectAtNode: string;
-  private readonly form: FormChoice;
 
   constructor(
     private readonly prefix: string,
     forms: RequestForms,
     private readonly asked: WatchParameters,
   ) {
+    super(forms, asked.bucket);
     this.subject = `${prefix}.watch.${asked.bucket}`;
     this.subjectAtNode = `${prefix}.watch-at.${asked.bucket}`;
-    this.form = new FormChoice(forms, asked.bucket, this.subject);
   }
 
   /** Equal for two calls only if they ask for the same. Bucket names and tokens contain no space. */
@@ -104,9 +102,9 @@ export class WatchCall {
     return `${bucket} ${filter} ${isExact} ${isStrict} ${versions} ${isFresh} ${isForSite} ${settled} ${since} ${prefix.toString('latin1')}`;
   }
 
-  /** See `LongPollCall.message`. Throws if no permitted form can express the request. */
-  message(timeoutMs: number, beat: string, node: string | undefined): Outgoing {
-    const { form, asked } = this;
+  /** The subject and the headers that both forms have. */
+  private addressTo(node: string | undefined) {
+    const asked = this.asked;
     const subject = node === undefined ? this.subject : this.subjectAtNode;
     const lineage = asked.isStrict === true ? strictLineage : 'true';
     const named = {
@@ -114,29 +112,34 @@ export class WatchCall {
       ...(asked.versions && { [versionsHeader]: asked.versions }),
       ...(node === undefined ? {} : { [nodeHeader]: node }),
     };
-    const { prefix, isExact, filter, since, isFresh, bucket, isForSite, settled } = asked;
-    const behind = form.isInSubject ? behindBucket(asked) : undefined;
-    if (form.isInSubject && behind === undefined && !form.tryOther(false)) {
-      const what = `NATS lets this user name keys of bucket ${bucket} in subjects alone, and these do not fit there`;
-      throw new RingraftError('DENIED', what, { fields: { bucket } });
-    }
-    if (behind === undefined) {
-      const fields = {
-        prefix,
-        exact: isExact,
-        filter: filter ?? null,
-        since: since ?? null,
-        timeoutMs,
-        fresh: isFresh,
-        beat,
-        ...(isForSite && { forSite: true, settled: settled ?? null }),
-      };
-      return {
-        subject,
-        payload: encodePublicRequest('KvWatchRequest', fields),
-        headers: { ...protobufHeaders, ...named },
-      };
-    }
+    return { subject, named };
+  }
+
+  protected bodyForm(timeoutMs: number, beat: string, node: string | undefined): Outgoing {
+    const { subject, named } = this.addressTo(node);
+    const { prefix, isExact, filter, since, isFresh, isForSite, settled } = this.asked;
+    const fields = {
+      prefix,
+      exact: isExact,
+      filter: filter ?? null,
+      since: since ?? null,
+      timeoutMs,
+      fresh: isFresh,
+      beat,
+      ...(isForSite && { forSite: true, settled: settled ?? null }),
+    };
+    return {
+      subject,
+      payload: encodePublicRequest('KvWatchRequest', fields),
+      headers: { ...protobufHeaders, ...named },
+    };
+  }
+
+  protected keyForm(timeoutMs: number, beat: string, node: string | undefined): Outgoing | string {
+    const { subject, named } = this.addressTo(node);
+    const { isExact, filter, since, isFresh } = this.asked;
+    const behind = behindBucket(this.asked);
+    if (behind === undefined) return 'these do not fit there';
     const headers = {
       ...named,
       [requestHeaders.timeoutMs]: String(timeoutMs),
@@ -152,11 +155,8 @@ export class WatchCall {
   /** Parses a page. Throws if the response is an error. */
   read(message: BusMessage): ChangePage {
     const { subject } = this;
-    const { bucket } = this.asked;
-    const hasProtobuf = isProtobuf(message);
-    const error = hasProtobuf ? undefined : errorIn(message);
-    if (error !== undefined) throw errorOf(error, bucket);
-    const page = hasProtobuf ? protobufPage(message, subject, bucket) : jsonPage(message, subject);
+    const body = checkedResponse('KvWatchAnswer', message, subject, this.bucket);
+    const page = body === undefined ? jsonPage(message, subject) : protobufPage(body, subject);
     // Without a token, the watch would restart from the beginning forever.
     if (page.since === '') throw senseless(subject, 'it does not tell where to go on', false);
     return page;
@@ -164,10 +164,6 @@ export class WatchCall {
 
   cancelSubject(subject: string): string {
     return cancelSubjectOf(this.prefix, subject);
-  }
-
-  tryOtherForm(): boolean {
-    return this.form.tryOther(true);
   }
 }
 
@@ -199,9 +195,7 @@ const versionIn = ({ writtenAtMs, marker, superseded }: VersionFields): Pick<Wat
   version: { writtenAtMs: Number(writtenAtMs ?? 0), mark: markOfWord(marker), isSuperseded: superseded === true },
 });
 
-function protobufPage(message: BusMessage, subject: string, bucket: string): ChangePage {
-  const answer = decodeAnswer('KvWatchAnswer', message, subject, false);
-  if (answer.error) throw errorOf(answer.error, bucket);
+function protobufPage(answer: ReturnType<typeof decodeAnswer<'KvWatchAnswer'>>, subject: string): ChangePage {
   const changes = (answer.events ?? []).map(({ op, key, value, revision, expiresAtMs, siblings, leased, ...rest }) => ({
     ...(answer.sequence && versionIn(rest)),
     op: operationOf(op, subject),

@@ -150,8 +150,8 @@ const kindsByBucket = [putOptions, deleteOptions, versionOptions].flatMap(({ wit
 ]);
 
 /**
- * Extracts from a node's error message the option that was refused for the bucket's kind. NATS API errors have no field
- * for it.
+ * Extracts from a node's error message the option that was refused for the bucket's kind. Nodes up to release 0.3
+ * send no field for it.
  */
 export function optionRefusedIn(message: string): string | undefined {
   const [name = ''] = message.split(' ', 1);

@@ -36,6 +36,7 @@ export {
 export { KeyCall, unordered } from './key-call.js';
 export { Lifetime } from './lifetime.js';
 export { type Listed, LiveList } from './live-list.js';
+export { LiveRequests } from './live-requests.js';
 export { type ManyKeys, ManyMethods } from './many-methods.js';
 export { mergingOperation, notOrdered, onlyLeaderless } from './merging.js';
 export { type Method, methods } from './methods.js';

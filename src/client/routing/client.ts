@@ -78,7 +78,8 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   protected readonly deps: RoutingDeps;
   /** @internal The writer of this client's own calls. */
   protected readonly writer: number;
-  private readonly pipeline: OperationPipeline;
+  /** @internal */
+  protected readonly pipeline: OperationPipeline;
   private readonly administration: Administration;
   private readonly replicas: ReplicaReads;
   private readonly buckets: BucketNames;

@@ -15,6 +15,10 @@ export class NodeClient extends RoutingClient {
     this.calls = immediateCalls(this.transport, deps.clock);
   }
 
+  get waitsForLeader(): boolean {
+    return this.pipeline.waitsForLeader;
+  }
+
   /** See `inOrder`. */
   inOrder<T>(makeCalls: () => T): T {
     const { calls } = this;
@@ -40,3 +44,6 @@ export const connectNodeClient = (bus: Bus, options: ConnectOptions): Promise<No
  */
 export const inOrder = <T>(client: object, makeCalls: () => T): T =>
   client instanceof NodeClient ? client.inOrder(makeCalls) : makeCalls();
+
+/** Whether a node's client has operations for a shard whose leader it cannot find. */
+export const waitsForLeader = (client: object): boolean => client instanceof NodeClient && client.waitsForLeader;

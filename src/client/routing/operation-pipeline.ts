@@ -20,13 +20,20 @@ import {
   okCode,
   type ResultBatch,
 } from '../../protocol/wire/index.js';
-import { attemptTimeout, downMs, maxHops, maxResendSpanMs, probeAfterMs, refusalBackoff } from '../core/index.js';
+import {
+  attemptTimeout,
+  downMs,
+  LiveRequests,
+  maxHops,
+  maxResendSpanMs,
+  probeAfterMs,
+  refusalBackoff,
+} from '../core/index.js';
 import { Attempts } from './attempts.js';
 import { BatchRouter } from './batch-router.js';
 import { BatchSender } from './batch-sender.js';
 import { LeaderRouting } from './leader-routing.js';
 import { LeaderlessRouting, type LeaderlessRoutingDeps } from './leaderless-routing.js';
-import { LiveRequests } from './live-requests.js';
 import { type NodeLink, silentMs } from './node-link.js';
 import { errorOfAge, errorOfLostHistory, errorOfResult, happenedSoFar, refusalOf } from './operation-errors.js';
 import { OperationState, type PendingOperation } from './pending-operation.js';
@@ -48,6 +55,9 @@ export type PipelineParts = LeaderlessRoutingDeps & {
   /** Called when a node reports a different map epoch. It is called often and must be cheap. */
   readonly onMapOutdated: () => void;
 };
+
+/** With more operations, each pauses longer, so that retries for a shard that is down do not use up the processor. */
+const maxRetriesPerBackoff = 4096;
 
 export class OperationPipeline {
   private readonly live: LiveRequests<PendingOperation>;
@@ -295,7 +305,16 @@ export class OperationPipeline {
     const { random, clock } = this.parts;
     pending.hops = 0;
     pending.state = OperationState.BackingOff;
-    pending.dueMs = clock.nowMs() + refusalBackoff.equalJitterMs(random, pending.backOffs++);
+    const stretch = Math.max(1, this.live.size / maxRetriesPerBackoff);
+    pending.dueMs = clock.nowMs() + stretch * refusalBackoff.equalJitterMs(random, pending.backOffs++);
+  }
+
+  get waitsForLeader(): boolean {
+    const lacksLeader = ({ refusal, silences, ringPosition }: PendingOperation): boolean =>
+      refusal === 'noLeader' ||
+      refusal === 'unreachable' ||
+      (silences > 0 && !this.parts.routes.routeAt(ringPosition).leader);
+    return this.live.all.some((pending) => pending.backOffs + pending.silences > 0 && lacksLeader(pending));
   }
 
   /** The node's subject has no responders, so its outstanding attempts are retried elsewhere at once. */

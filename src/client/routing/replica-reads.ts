@@ -21,12 +21,11 @@ import {
   type ResultBatch,
 } from '../../protocol/wire/index.js';
 import type { Listed } from '../core/index.js';
-import { NumberedTable, sweepIntervalMs } from '../core/index.js';
+import { LiveRequests, NumberedTable, sweepIntervalMs } from '../core/index.js';
 import { BatchRouter } from './batch-router.js';
 import { inBatches } from './batch-sender.js';
 import { type CallScope, cancelledError } from './call-scope.js';
 import type { LinkBacklog } from './link-backlog.js';
-import { LiveRequests } from './live-requests.js';
 import { NodeLatency } from './node-latency.js';
 import type { NodeLink } from './node-link.js';
 import { errorOfLostHistory } from './operation-errors.js';

@@ -8,6 +8,8 @@
  * 3. A client with no waiting request passes the queue through a small reserve, so neither another client's burst nor
  *    its requests to a shard that is down delay it.
  * 4. There is no timer while no request waits and there is no overload.
+ * 5. While a shard is down, a limited number of requests that take long leave the window, so that they do not hold up
+ *    the requests for other shards.
  */
 import { type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
@@ -65,9 +67,16 @@ const maxStoppingMs = 8000;
 const maxRefusalsPerTick = 2048;
 const maxStartsPerTurn = 512;
 const flowOverheadBytes = 160;
+/** The weight of the stalled requests is limited to about this multiple of the largest window. */
+const stalledPerSlot = 8;
 
 /** The weight in progress in the window, or in the reserve. */
 type Pool = { load: number };
+
+/** The requests that entered the window in one period. They stall together, which saves a list of all tickets. */
+type Generation = { load: number; isStalled: boolean };
+
+const newGeneration = (): Generation => ({ load: 0, isStalled: false });
 
 /** One admitted request. */
 export class Ticket {
@@ -76,6 +85,7 @@ export class Ticket {
   constructor(
     private readonly admission: Admission,
     readonly pool: Pool,
+    readonly generation: Generation | undefined,
     readonly bytes: number,
     /** Set only for a request that has waited, so that the others read no clock. */
     readonly dequeuedMs: number | undefined,
@@ -83,7 +93,7 @@ export class Ticket {
 
   /** Sets the request's weight once it has been parsed. It may exceed the window, which then admits no other. */
   grow(weight: number): void {
-    this.pool.load += weight - this.weight;
+    this.admission.addLoad(this, weight - this.weight);
     this.weight = weight;
   }
 
@@ -107,6 +117,9 @@ export class Admission {
   private readonly queue = new FairQueue<QueuedRequest<Ticket>>();
   private readonly window: AdmissionWindow;
   private readonly reserve: Pool = { load: 0 };
+  private readonly stalled: Pool = { load: 0 };
+  private younger = newGeneration();
+  private older = newGeneration();
   private bytes = 0;
   private detector = new OverloadDetector();
   private timer: Timer | undefined;
@@ -126,6 +139,7 @@ export class Admission {
     name: string,
     private readonly limits: AdmissionLimits,
     private readonly budget: QueueBudget,
+    private readonly isShardDown = (): boolean => false,
   ) {
     const { maxRequests, minRequests = maxRequests } = limits;
     this.window = new AdmissionWindow(Math.min(minRequests, maxRequests), maxRequests);
@@ -137,7 +151,7 @@ export class Admission {
 
   /** The weight of the requests in progress. */
   get load(): number {
-    return this.window.load + this.reserve.load;
+    return this.window.load + this.reserve.load + this.stalled.load;
   }
 
   /** `waiting` is a gauge. `refused` counts BUSY, and `dropped` TIMEOUT. */
@@ -182,9 +196,27 @@ export class Admission {
   }
 
   private enter(pool: Pool, bytes: number, dequeuedMs: number | undefined): Ticket {
-    pool.load++;
+    const ticket = new Ticket(this, pool, pool === this.window ? this.younger : undefined, bytes, dequeuedMs);
+    this.addLoad(ticket, 1);
     this.bytes += bytes;
-    return new Ticket(this, pool, bytes, dequeuedMs);
+    return ticket;
+  }
+
+  /** Called only here and by `Ticket`. */
+  addLoad({ pool, generation }: Ticket, weight: number): void {
+    if (generation !== undefined) generation.load += weight;
+    (generation?.isStalled ? this.stalled : pool).load += weight;
+  }
+
+  /** Called once a tick, so the older generation has been in progress for at least that long. */
+  private shedStalled(): void {
+    const [older, stalled] = [this.older, this.stalled];
+    if (older.load > 0 && (stalled.load >= stalledPerSlot * this.limits.maxRequests || !this.isShardDown())) return;
+    older.isStalled = true;
+    stalled.load += older.load;
+    this.window.load -= older.load;
+    this.older = this.younger;
+    this.younger = newGeneration();
   }
 
   private enqueue(handler: RequestHandler, message: BusMessage, flow: string, ahead: number): void {
@@ -228,8 +260,9 @@ export class Admission {
   }
 
   /** Called only by `Ticket`. */
-  release({ pool, dequeuedMs }: Ticket, weight: number, bytes: number): void {
-    pool.load -= weight;
+  release(ticket: Ticket, weight: number, bytes: number): void {
+    const { pool, dequeuedMs } = ticket;
+    this.addLoad(ticket, -weight);
     this.bytes -= bytes;
     if (this.queue.length === 0) {
       if (this.window.load === 0) this.window.reset();
@@ -295,6 +328,7 @@ export class Admission {
     const maxWaitMs = nowMs - this.budget.stoppingSinceMs >= maxStoppingMs ? 0 : usualWaitMs;
     if (longestWaitMs > maxWaitMs || nowMs >= this.nextExpiryMs) this.shed(nowMs, maxWaitMs);
     if (this.queue.length > 0) this.window.resize(isLoopLagging);
+    this.shedStalled();
     this.startSoon();
   };
 

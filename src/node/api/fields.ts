@@ -21,6 +21,8 @@ export type Fields = {
   part?(name: string): Fields | undefined;
   /** Whether the request has a field that has not been read yet. */
   hasMore(): boolean;
+  /** Whether all fields but `timeoutMs` have been read. A form has it if that is cheaper than looking for each option. */
+  hasOnlyTimeout?(): boolean;
   /** The field's name in this form, for error messages. A bytes field may have two names. */
   nameOf(name: string, isBytes?: boolean): string;
   /** Must be called last. Throws if the request has a field that was not read. */

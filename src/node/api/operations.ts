@@ -5,7 +5,6 @@ import { RingraftError } from '../../base/index.js';
 import type {
   BatchOperation,
   BatchResult,
-  Change,
   KeyFacts,
   ReadOptions,
   Results,
@@ -21,7 +20,7 @@ import {
 import { missingKeyMessage, missingLeaseMessage } from '../../protocol/wire/index.js';
 import { changesIn } from './changes.js';
 import { badRequest, type Fields, requiredBytes } from './fields.js';
-import { conditions, defined, isConditional, leaseOptions, readOptions, writeOptions } from './options.js';
+import { conditions, defined, isConditional, leaseOptions, readOptions, timeoutOf, writeOptions } from './options.js';
 import type { RawShape } from './raw-request.js';
 import type { AnswerFields } from './response.js';
 
@@ -72,27 +71,35 @@ function read({ readsVersions }: OperationDescription, fields: Fields): ReadOpti
   return revision === undefined ? readOptions(fields) : { revision, ...readOptions(fields) };
 }
 
-type TakenFields = {
-  readonly value?: Buffer;
-  readonly by?: number;
-  readonly member?: Buffer;
-  readonly changes?: readonly Change[];
-};
-
-function taken({ takes }: OperationDescription, fields: Fields): TakenFields {
-  if (takes === 'value' || takes === 'member') return { [takes]: requiredBytes(fields, takes) };
-  if (takes === 'changes') return { changes: changesIn(fields) };
-  return takes === 'amount' ? { by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 } : {};
+function optionsIn(description: OperationDescription, fields: Fields): ReadOptions | WriteOptions {
+  if (description.condition === undefined && fields.hasOnlyTimeout?.()) {
+    const timeoutMs = timeoutOf(fields);
+    return timeoutMs === undefined ? {} : { timeoutMs };
+  }
+  return description.access === 'read' ? read(description, fields) : write(description, fields);
 }
 
-/** The cast is needed because the description determines the fields, which the type checker cannot follow. */
-const parse = (description: OperationDescription, fields: Fields): BatchOperation =>
-  ({
-    op: description.method,
-    key: requiredBytes(fields, 'key'),
-    ...taken(description, fields),
-    options: description.access === 'read' ? read(description, fields) : write(description, fields),
-  }) as BatchOperation;
+/** The result is a `BatchOperation`, whose fields the description determines. Hot path, so it is built without spreads. */
+function parse(description: OperationDescription, fields: Fields): object {
+  const { method: op, takes } = description;
+  const key = requiredBytes(fields, 'key');
+  if (takes === undefined) return { op, key, options: optionsIn(description, fields) };
+  switch (takes) {
+    case 'value':
+      return { op, key, value: requiredBytes(fields, takes), options: optionsIn(description, fields) };
+    case 'member':
+      return { op, key, member: requiredBytes(fields, takes), options: optionsIn(description, fields) };
+    case 'changes':
+      return { op, key, changes: changesIn(fields), options: optionsIn(description, fields) };
+    case 'amount':
+      return {
+        op,
+        key,
+        by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1,
+        options: optionsIn(description, fields),
+      };
+  }
+}
 
 /**
  * The fields of a response from a leaderless bucket. The client's `revision` is left out, because such a bucket has
@@ -133,7 +140,11 @@ function show(description: OperationDescription, answer: BatchResult, wallMs: nu
   switch (description.tells) {
     case 'value': {
       const found = result as NonNullable<Results['value']>;
-      const shown = { value: found.value, ...factsOf(found) };
+      const { value, revision, consistency, maybeStale: stale } = found;
+      // Hot path: the usual result needs no spreads.
+      if ((found.context ?? found.expiresAtMs ?? found.stalenessMs) === undefined)
+        return { value, revision, consistency, stale };
+      const shown = { value, ...factsOf(found) };
       return found.siblings === undefined ? shown : { ...shown, siblings: found.siblings };
     }
     case 'oldValue':
@@ -185,7 +196,7 @@ const keyOperationOf = (name: OperationName, description: OperationDescription):
   body: description.takes === undefined ? undefined : bodies[description.takes],
   answerBody: description.answerBody,
   tellsOldValue: description.tells === 'oldValue',
-  parse: (fields) => parse(description, fields),
+  parse: (fields) => parse(description, fields) as BatchOperation,
   show: (answer, wallMs) => show(description, answer, wallMs),
 });
 

@@ -11,9 +11,13 @@ const isEmptyList = (value: unknown): boolean => Array.isArray(value) && value.l
 
 /** The casts are safe because the decoder has checked the types. It treats a field of another type as unknown. */
 export class ProtobufBody implements Fields {
-  private readonly asked = new Set<string>();
+  private readonly asked: string[] = [];
+  /** The number of fields that were sent and have not been read. */
+  private unread = 0;
 
-  private constructor(private readonly message: Readonly<Record<string, unknown>>) {}
+  private constructor(private readonly message: Readonly<Record<string, unknown>>) {
+    for (const name of Object.keys(message)) if (!isBookkeeping(name) && !isEmptyList(message[name])) this.unread++;
+  }
 
   static parse(kind: PublicRequestName, payload: Buffer): ProtobufBody {
     return new ProtobufBody(decodePublicRequest(kind, payload) as Record<string, unknown>);
@@ -24,8 +28,10 @@ export class ProtobufBody implements Fields {
   }
 
   private take(name: string): unknown {
-    this.asked.add(name);
-    return Object.hasOwn(this.message, name) ? this.message[name] : undefined;
+    const value = Object.hasOwn(this.message, name) ? this.message[name] : undefined;
+    if (value !== undefined && !isEmptyList(value) && !this.asked.includes(name)) this.unread--;
+    this.asked.push(name);
+    return value;
   }
 
   string(name: string): string | undefined {
@@ -68,19 +74,25 @@ export class ProtobufBody implements Fields {
 
   private unasked(): string | undefined {
     const { message, asked } = this;
-    return Object.keys(message).find((name) => !asked.has(name) && !isBookkeeping(name) && !isEmptyList(message[name]));
+    return Object.keys(message).find(
+      (name) => !asked.includes(name) && !isBookkeeping(name) && !isEmptyList(message[name]),
+    );
   }
 
   hasMore(): boolean {
-    return this.unasked() !== undefined;
+    return this.unread > 0;
+  }
+
+  hasOnlyTimeout(): boolean {
+    return this.unread === Number(Object.hasOwn(this.message, 'timeoutMs') && !this.asked.includes('timeoutMs'));
   }
 
   finish(): void {
     if (hasUnknownFields(this.message))
       throw badRequest('the body has a field of an unknown number, or of another type');
-    const name = this.unasked();
+    const name = this.unread > 0 ? this.unasked() : undefined;
     if (name === undefined) return;
-    const known = [...this.asked].map((each) => this.nameOf(each));
+    const known = [...new Set(this.asked)].map((each) => this.nameOf(each));
     throw badRequest(`field ${this.nameOf(name)} means nothing here; known are ${known.join(', ')}`);
   }
 }

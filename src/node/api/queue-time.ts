@@ -19,6 +19,7 @@ export function afterWaiting(fields: Fields, waitedMs: number): Fields {
     bytes: (name) => fields.bytes(name),
     json: (name) => fields.json(name),
     hasMore: () => fields.hasMore(),
+    hasOnlyTimeout: () => fields.hasOnlyTimeout?.() ?? false,
     nameOf: (name, isBytes) => fields.nameOf(name, isBytes),
     finish: () => fields.finish(),
     ...(byteStrings && { byteStrings: byteStrings.bind(fields) }),

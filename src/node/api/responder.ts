@@ -24,6 +24,7 @@ export type ResponderOptions = {
   readonly limits: AdmissionLimits | undefined;
   readonly maxQueuedBytes?: number | undefined;
   readonly logger?: Logger | undefined;
+  readonly isShardDown?: () => boolean;
 };
 
 /** The first window for requests that take several round trips each. */
@@ -52,13 +53,20 @@ export class Responder {
 
   constructor(
     private readonly bus: Bus,
-    { prefix, clock, logger, limits = usualLimits, maxQueuedBytes = defaultMaxQueuedBytes }: ResponderOptions,
+    {
+      prefix,
+      clock,
+      logger,
+      isShardDown,
+      limits = usualLimits,
+      maxQueuedBytes = defaultMaxQueuedBytes,
+    }: ResponderOptions,
   ) {
     const smallBodies = { ...limits, maxBytes: limits.maxBytes / 16 };
     const costly = { ...limits, minRequests: minCostlyRequests, maxBytes: limits.maxBytes / 2 };
     this.queued = new QueueBudget(maxQueuedBytes);
-    this.admission = new Admission(clock, 'requests', limits, this.queued);
-    this.renewals = new Admission(clock, 'renewals', smallBodies, this.queued);
+    this.admission = new Admission(clock, 'requests', limits, this.queued, isShardDown);
+    this.renewals = new Admission(clock, 'renewals', smallBodies, this.queued, isShardDown);
     this.transactions = new Admission(clock, 'transactions', costly, this.queued);
     this.leaderless = new Admission(clock, 'leaderless requests', costly, this.queued);
     this.streamCalls = new Admission(

@@ -197,15 +197,19 @@ export function errorFields({ code, message, happened, fields }: RingraftError):
   readonly happened: string;
   readonly scope?: string;
   readonly missing?: string;
+  readonly option?: string;
+  readonly index?: string;
 } & Pick<AnswerFields, 'revision' | 'consistency' | 'stale' | 'stalenessMs'> &
   MergedFields {
-  const { revision, context, scope, missing } = fields;
+  const { revision, context, scope, missing, option, index } = fields;
   const served = code === 'NOT_FOUND' ? (fields.served as AnswerFields | undefined) : undefined;
   const shown = { code, message: shortened(message), happened, ...served };
   // A consistency level already shows that a read has missed its key.
   if (code === 'NOT_FOUND' && typeof missing === 'string' && served?.consistency === undefined)
     return { ...shown, missing };
   if (code === 'DENIED' && typeof scope === 'string') return { ...shown, scope };
+  if (code === 'BAD_REQUEST' && typeof option === 'string') return { ...shown, option: shortened(option) };
+  if ((code === 'NOT_UNIQUE' || code === 'TOO_LARGE') && typeof index === 'string') return { ...shown, index };
   if (code !== 'CONFLICT') return shown;
   if (typeof context === 'string') return { ...shown, context };
   return typeof revision === 'number' ? { ...shown, revision } : shown;
@@ -217,7 +221,6 @@ export const errorText = ({ code, message }: RingraftError): string => oneLine(`
 /** In every form the headers carry the error. The body is JSON unless the request used protobuf. */
 export function errorAnswer(form: Form, error: RingraftError): Answer & { readonly text: string } {
   const shown = errorFields(error);
-  const { code: _, message: __, happened: ___, scope: ____, missing: _missing, ...facts } = shown;
   const text = errorText(error);
   const payload =
     form === 'protobuf'
@@ -230,7 +233,7 @@ export function errorAnswer(form: Form, error: RingraftError): Answer & { readon
       ...headersOf(form),
       [errorHeaders.error]: text,
       [errorHeaders.errorCode]: String(statusOf(error.code)),
-      ...rawAnswer(facts, undefined).headers,
+      ...rawAnswer(shown, undefined).headers,
     },
   };
 }

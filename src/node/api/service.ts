@@ -22,6 +22,7 @@ import {
   systemClock,
 } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
+import { waitsForLeader } from '../../client/routing/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
@@ -138,7 +139,12 @@ class KvService implements Service {
     this.nodeId = nodeId;
     this.tracer = options.tracer;
     this.clock = options.clock ?? systemClock;
-    this.responder = new Responder(bus, { ...options, clock: this.clock, limits: options.limits });
+    this.responder = new Responder(bus, {
+      ...options,
+      clock: this.clock,
+      limits: options.limits,
+      isShardDown: () => waitsForLeader(client),
+    });
     this.plain = new PlainRequests({
       ...{ client, clock: this.clock, responder: this.responder, settle: this.onSettled },
       finish: (received, error) => this.finish(received, error),

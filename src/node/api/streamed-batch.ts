@@ -19,6 +19,8 @@ import { badRequest, type Fields } from './fields.js';
 import { type Answer, type AnswerFields, errorFields, type Form, headersOf } from './response.js';
 
 const lingerMs = 10;
+/** The size of a result without its value and lists. */
+const maxScalarBytes = 64;
 /** A larger result is replaced by TOO_LARGE. A response is sent once it holds twice as much. */
 const maxResultBytes = 16 * 1024;
 /** A client's single calls come in batches up to this size, and weigh as they would alone. A larger batch is a bulk call. */
@@ -43,8 +45,8 @@ export function prepareStreamedBatch(fields: Fields, bucket: string, form: Form,
 }
 
 class StreamedBatch {
-  /** The encoded results that have not been sent. Concatenated protobuf messages decode as one. */
-  private pieces: Buffer[] = [];
+  /** The results that have not been sent, and an upper bound of their size. */
+  private results: object[] = [];
   private positions: number[] = [];
   private bytes = 0;
   private open = 0;
@@ -89,7 +91,7 @@ class StreamedBatch {
   private refuse(at: number, error: RingraftError): void {
     this.serving.count(undefined, 0, error);
     this.serving.onLostWrite?.(error);
-    this.add(at, encodeError(error));
+    this.addError(at, error);
   }
 
   private follow(at: number, item: Item, running: Promise<BatchResult>): void {
@@ -113,24 +115,24 @@ class StreamedBatch {
     const { clock, count } = this.serving;
     const isError = outcome instanceof RingraftError;
     if (isError && !operation.isRead) this.serving.onLostWrite?.(outcome);
-    const piece = isError ? encodeError(outcome) : this.encodeIfSmall(outcome);
+    const bytes = isError ? 0 : sizeOf(outcome);
+    const fits = bytes <= this.maxResultBytes;
     // The client repeats a read that did not fit, and it is counted then.
-    if (piece !== undefined || !operation.isRead) {
-      count(operation.name, clock.nowMs() - this.beganMs, isError ? outcome : undefined);
-    }
-    this.add(at, piece ?? encodeError(operation.isRead ? noSpace : doneWithoutSpace));
+    if (fits || !operation.isRead) count(operation.name, clock.nowMs() - this.beganMs, isError ? outcome : undefined);
+    if (isError) this.addError(at, outcome);
+    else if (fits) this.add(at, outcome, bytes);
+    else this.addError(at, operation.isRead ? noSpace : doneWithoutSpace);
   }
 
-  private encodeIfSmall(fields: AnswerFields): Buffer | undefined {
-    if ((fields.value?.length ?? 0) > this.maxResultBytes) return undefined;
-    const piece = encodePublicAnswer('KvBatchAnswer', { results: [fields] });
-    return piece.length > this.maxResultBytes ? undefined : piece;
+  private addError(at: number, error: RingraftError): void {
+    const result = { error: errorFields(error) };
+    this.add(at, result, encodedSize(result));
   }
 
-  private add(at: number, piece: Buffer): void {
-    this.pieces.push(piece);
+  private add(at: number, result: object, bytes: number): void {
+    this.results.push(result);
     this.positions.push(at);
-    this.bytes += piece.length;
+    this.bytes += bytes;
     if (--this.open === 0) this.finish(this.response());
     else if (this.bytes >= 2 * this.maxResultBytes) this.sendKnown();
     else this.timer ??= this.serving.clock.after(lingerMs, () => this.sendKnown());
@@ -141,16 +143,24 @@ class StreamedBatch {
   }
 
   private response(more = false): Answer {
-    const { pieces, positions } = this;
+    const { results, positions } = this;
     this.timer?.cancel();
     this.timer = undefined;
-    this.pieces = [];
+    this.results = [];
     this.positions = [];
     this.bytes = 0;
-    pieces.push(encodePublicAnswer('KvBatchAnswer', { positions, more }));
-    return { payload: Buffer.concat(pieces), headers: headersOf('protobuf') };
+    return {
+      payload: encodePublicAnswer('KvBatchAnswer', { results, positions, more }),
+      headers: headersOf('protobuf'),
+    };
   }
 }
 
-const encodeError = (error: RingraftError): Buffer =>
-  encodePublicAnswer('KvBatchAnswer', { results: [{ error: errorFields(error) }] });
+const encodedSize = (result: object): number => encodePublicAnswer('KvBatchAnswer', { results: [result] }).length;
+
+/** Encodes only a result with lists, or one that may be near the limit. */
+function sizeOf(fields: AnswerFields): number {
+  const valueBytes = fields.value?.length ?? 0;
+  const isSimple = valueBytes < 1024 && (fields.context ?? fields.versions ?? fields.keys) === undefined;
+  return isSimple || valueBytes > maxResultBytes ? valueBytes + maxScalarBytes : encodedSize(fields);
+}

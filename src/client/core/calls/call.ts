@@ -43,6 +43,8 @@ export abstract class Call {
    * transport must set a fence: the log then refuses the writer's lower sequences on those keys.
    */
   needsFence = false;
+  /** Set by the transport if a copy of the write could take effect again after the call has succeeded. */
+  mayRecur = false;
   /** Infinity while a call of a bulk group has not been dispatched. */
   deadlineMs = Number.POSITIVE_INFINITY;
   /** The caller's W3C trace context. */

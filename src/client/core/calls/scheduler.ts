@@ -104,7 +104,7 @@ export class CallScheduler implements CallOwner {
 
   onSettled(call: Call, error: Error | undefined): void {
     if (call.state !== CallState.Dispatched) this.listOf(call).remove(call);
-    else if (isRingraftError(error) && error.happened === 'unknown') this.abandoned.add(call);
+    else if (call.mayRecur || (isRingraftError(error) && error.happened === 'unknown')) this.abandoned.add(call);
     else if (error === undefined && call.needsFence) this.abandoned.onFenced(call);
     if (call.signal !== undefined) this.signals.remove(call.signal, call);
     this.admission.release(call, error === undefined);

@@ -1,6 +1,7 @@
 /** The requests in flight. There is no timer per request: one sweep runs while there are any. */
 import type { Clock, Timer } from '../../base/index.js';
-import { type Listed, LiveList, sweepIntervalMs } from '../core/index.js';
+import { type Listed, LiveList } from './live-list.js';
+import { sweepIntervalMs } from './retry-policy.js';
 
 export class LiveRequests<Request extends Listed> extends LiveList<Request> {
   isClosed = false;
@@ -9,6 +10,8 @@ export class LiveRequests<Request extends Listed> extends LiveList<Request> {
   constructor(
     private readonly clock: Clock,
     private readonly sweep: (nowMs: number) => void,
+    /** Whether the sweep has work although there is no request. */
+    private readonly hasOtherWork = (): boolean => false,
   ) {
     super();
   }
@@ -19,7 +22,7 @@ export class LiveRequests<Request extends Listed> extends LiveList<Request> {
   }
 
   scheduleSweep(afterMs = sweepIntervalMs): void {
-    if (this.timer === undefined && !this.isClosed && this.size > 0)
+    if (this.timer === undefined && !this.isClosed && (this.size > 0 || this.hasOtherWork()))
       this.timer = this.clock.after(afterMs, this.onTimer);
   }
 

@@ -1,0 +1,76 @@
+/**
+ * Goal: the operations on one key of a batch keep their order, and a key's batch does only what its subject permits.
+ * Method: requests to a real service with fake nodes.
+ */
+import test from '#ava';
+import {
+  decodePublicAnswer,
+  encodePublicRequest,
+  keyBatchHeader,
+  orderHeader,
+  orderText,
+  type PublicKeyRequest,
+  parseOrder,
+} from '../../../../src/protocol/wire/index.js';
+import { startServiceFixture } from '../../../support/service-fixture.js';
+
+const key = Buffer.from('k');
+const put = { op: 'put', key, value: Buffer.from('v') };
+const get = { op: 'get', key };
+
+test('a key’s batch is refused whole if its subject does not permit an operation', async (t) => {
+  const { ask, cluster } = await startServiceFixture();
+  const send = async (subject: string, ops: readonly PublicKeyRequest[], headers = {}) => {
+    const body = encodePublicRequest('KvKeyBatchRequest', { ops: [...ops] });
+    const { message } = await ask(subject, body, { [keyBatchHeader]: 'true', ...headers });
+    return decodePublicAnswer('KvBatchAnswer', message.payload);
+  };
+  const refused = [
+    ['kv.get.default.k', [get, put], 'DENIED'],
+    ['kv.put.default', [put, get], 'DENIED'],
+    ['kv.putIfAbsent.default.k', [put], 'DENIED'],
+    ['kv.put.default.other', [put], 'DENIED'],
+    ['kv.put.default.k', [{ ...put, expectedValue: key }], 'DENIED'],
+    ['kv.txn.default.k', [put, { op: 'history', key }], 'DENIED'],
+    ['kv.txn.default.k', [put, { ...get, atRevision: 1 }], 'DENIED'],
+    ['kv.txn.default.k', [put, { op: 'del', key, purge: true }], 'DENIED'],
+    ['kv.txn.default.k', [{ ...put, lease: key }], 'DENIED'],
+    ['kv.batch.default', [put, { ...put, key: Buffer.from('other') }], 'BAD_REQUEST'],
+    ['kv.scan.default.k', [put], 'BAD_REQUEST'],
+    ['kv.put.missing.k', [put], 'NOT_FOUND'],
+  ] as const;
+  for (const [subject, ops, code] of refused)
+    t.like((await send(subject, ops)).error, { code, happened: 'no' }, subject);
+  for (const headers of [{ 'Kv-Ttl': '5' }, { [orderHeader]: '7 1' }])
+    t.is((await send('kv.put.default.k', [put, put], headers)).error?.code, 'BAD_REQUEST');
+  t.deepEqual(cluster.applied, []);
+  t.like((await send('kv.txn.default.k', [put, { op: 'what' }, get])).results, [
+    { revision: 1 },
+    { error: { code: 'BAD_REQUEST' } },
+    { value: put.value },
+  ]);
+});
+
+test('each read of a batch sees exactly the earlier writes of its key', async (t) => {
+  const { ask } = await startServiceFixture();
+  const counts = Array.from({ length: 70 }, (_, at) => at + 1);
+  const ops = counts.flatMap(() => [
+    { op: 'incr', key: 'n' },
+    { op: 'get', key: 'n' },
+  ]);
+  const { results } = JSON.parse((await ask('kv.batch.default', { ops, timeoutMs: 60_000 })).body) as {
+    results: { value: unknown }[];
+  };
+  t.deepEqual(
+    results.map(({ value }) => value),
+    counts.flatMap((count) => [count, String(count)]),
+  );
+});
+
+test('the order header survives a round trip, and an invalid one is refused', async (t) => {
+  const calls = [900, 901, 17].map((sequence) => ({ writer: 2 ** 48 - 1, sequence, needsFence: sequence === 901 }));
+  t.deepEqual(parseOrder(orderText(calls), 3), calls);
+  const { ask } = await startServiceFixture();
+  for (const text of ['', '7', '0 1', '7 0', '7 -1', '7 1 1', '7 1.5', `${2 ** 48} 1`])
+    t.regex((await ask('kv.put.default.k', 'v', { [orderHeader]: text })).body, /BAD_REQUEST/, text);
+});

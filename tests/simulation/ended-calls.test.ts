@@ -202,3 +202,12 @@ for (const [login, grants] of Object.entries(logins)) {
     await s.until(() => running === 0, 500, 'the count ends');
   });
 }
+
+test.serial(
+  'a direct scan does not repeat a request that is late only because the link is slow',
+  storeScenario({}, async (t, s, { store, bus }) => {
+    bus.bytesPerMs = 0.05;
+    t.is(await s.wait(codeOf(store.bucket('sharded').count())), 0);
+    t.is(bus.sent.filter((subject) => subject.includes('.scan.')).length, 1);
+  }),
+);

@@ -46,6 +46,7 @@ import {
 } from '../core/index.js';
 import type { BucketNames } from './bucket-names.js';
 import { type LevelWait, lacksLevel as lacksFeature } from './feature-gates.js';
+import type { LinkBacklog } from './link-backlog.js';
 import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
 import { mergedScan } from './scan.js';
@@ -62,6 +63,7 @@ export type BucketScansParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly inbox: Inbox;
+  readonly backlog: LinkBacklog;
   readonly routes: RoutingTable;
   readonly presence: Presence;
   readonly buckets: BucketNames;
@@ -227,6 +229,7 @@ export class BucketScans {
         isBulk: options[inBulk] === true && supports(levelOf(routes.map), 'bulkScans'),
         progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, leftMs: options[timeLeft] }),
         inbox,
+        backlog: this.parts.backlog,
         routes,
         presence,
         clock,

@@ -180,6 +180,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const scanParts = { ...deps, levels, buckets: this.buckets, onMapDoubted: () => this.doubtMap() };
     this.snapshots = new Snapshots({ ...scanParts, ask: (...all) => this.administration.scanSnapshot(...all) });
     this.scans = new BucketScans({
+      backlog,
       ...scanParts,
       ...{ cluster, timeoutMs, checkOpen, presence, snapshots: this.snapshots },
       batch: (bucket, operations) => this.batch(bucket, operations),

@@ -37,7 +37,9 @@ import {
   refusalBackoff,
   type ScanBounds,
   type ScanHooks,
+  sweepIntervalMs,
 } from '../core/index.js';
+import type { LinkBacklog } from './link-backlog.js';
 import type { NodeLink } from './node-link.js';
 import type { Presence } from './presence.js';
 import type { NodeShards, RoutingTable, ShardRoute } from './routing-table.js';
@@ -71,6 +73,7 @@ export type ScanContext = {
   readonly pageBytes: number;
   readonly progress: ScanProgress;
   readonly inbox: Inbox;
+  readonly backlog: LinkBacklog;
   readonly routes: RoutingTable;
   readonly presence: Presence;
   readonly clock: Clock;
@@ -351,12 +354,20 @@ class PageAttempt {
   }
 
   private async send(link: NodeLink): Promise<ScanPage | undefined> {
-    const { inbox, clock, cluster, progress } = this.context;
+    const { inbox, backlog, clock, cluster, progress } = this.context;
     const requestMs = this.wait.requestMs;
     const sentMs = clock.nowMs();
+    let givenMs = requestMs;
+    // On a slow link, a second copy of the page would only queue behind the first.
+    const graceMs = (): number => {
+      const ms = this.wait.isOver || backlog.isDrained(sentMs + requestMs) ? 0 : sweepIntervalMs;
+      givenMs += ms;
+      return ms;
+    };
     try {
       const payload = encodeScanRequest(this.request(requestMs));
-      const { payload: answer } = await inbox.request(inbox.route(scanSubject(cluster, link.id)), payload, requestMs);
+      const subject = inbox.route(scanSubject(cluster, link.id));
+      const { payload: answer } = await inbox.request(subject, payload, requestMs, false, undefined, 0, graceMs);
       this.isNodeGone = false;
       const page = decodeScanPage(answer);
       if (page.code === 0) return page;
@@ -368,7 +379,7 @@ class PageAttempt {
       // The caller's deadline passed while pages were arriving, so the node is not at fault. A timer may fire slightly
       // early.
       if (isRingraftError(error, 'TIMEOUT') && progress.hasBegun && progress.leftMs < 1) return undefined;
-      if (isRingraftError(error, 'TIMEOUT')) this.wait.noteSilence(requestMs, clock.nowMs() - sentMs);
+      if (isRingraftError(error, 'TIMEOUT')) this.wait.noteSilence(givenMs, clock.nowMs() - sentMs);
       this.onFailure(link, error);
       if (isRingraftError(error, 'TIMEOUT') && seeksReachable(this.context)) await this.context.presence.pingAll();
       return undefined;

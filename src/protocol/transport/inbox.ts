@@ -129,6 +129,7 @@ export class Inbox {
    * - `isOrder`: the request changes state, so without a response its outcome is unknown.
    * - `copyIntervalMs`: the request is resent at this interval, and the first response wins.
    * - `maxMs`: `timeoutMs` starts again whenever a part arrives, up to this time in all. No copies are sent meanwhile.
+   * - `graceMs`: called whenever the time is up. It returns how much longer to wait, or 0.
    */
   request(
     subject: string,
@@ -137,6 +138,7 @@ export class Inbox {
     isOrder = false,
     copyIntervalMs?: number,
     maxMs = timeoutMs,
+    graceMs?: () => number,
   ): Promise<BusMessage> {
     const happened = isOrder ? 'unknown' : 'no';
     return new Promise((resolve, reject) => {
@@ -154,7 +156,7 @@ export class Inbox {
       const sentMs = this.clock.nowMs();
       let dueMs = sentMs + timeoutMs;
       const expire = (): void => {
-        const laterMs = Math.min(this.lastPartMs + timeoutMs, sentMs + maxMs);
+        const laterMs = Math.max(Math.min(this.lastPartMs + timeoutMs, sentMs + maxMs), dueMs + (graceMs?.() ?? 0));
         if (laterMs > dueMs) {
           dueMs = laterMs;
           waiting.timer = this.clock.after(Math.max(0, dueMs - this.clock.nowMs()), expire);

@@ -4,11 +4,12 @@
  */
 import test from '#ava';
 import { pause } from '../../src/base/index.js';
+import type { KeyClient } from '../../src/client/core/index.js';
 import { decodeOperationBatch, decodeStep, OperationKind, StepKind } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import type { Passage } from './network.js';
 import { serve } from './scenario-service.js';
-import { createUniqueIndex, type Door, doorOf, ending, story } from './transaction-stories.js';
+import { applicationOf, createUniqueIndex, type Door, doorOf, ending, story } from './transaction-stories.js';
 
 const oneNode = { founders: 1, replication: 1, shards: 4, seeds: [1] };
 const upTo = (length: number): number[] => Array.from({ length }, (_, at) => at + 1);
@@ -221,5 +222,66 @@ test(
     t.like(hasty, { code: 'TIMEOUT', happened: 'unknown' });
     t.deepEqual(others, [first, first]);
     t.is(prepares / ofOne, 2);
+  }),
+);
+
+story(
+  'competing functions of one store send few commits that cannot succeed',
+  async (t, { s, bucket, keys, values }) => {
+    let commits = 0;
+    const transact: KeyClient['transact'] = (...given) => {
+      commits++;
+      return keys.transact(...given);
+    };
+    const door = doorOf(s, { get: keys.get.bind(keys), transact } as KeyClient);
+    await Promise.all(
+      upTo(20).map(() =>
+        door.transact(async (tx) => tx.put(bucket, 'a', Number((await tx.get(bucket, 'a')) ?? 0) + 1)),
+      ),
+    );
+    t.deepEqual(await values('a'), [20]);
+    t.true(commits < 30, `${commits} commits`);
+  },
+);
+
+story('a burst whose requests and responses need several messages keeps its order', async (t, door) => {
+  const large = 'x'.repeat(15_000);
+  await door.bucket.put('{t}large', large);
+  const done = await Promise.all(
+    upTo(20).map((at) =>
+      increment(door, ['{t}'])
+        .get('{t}large')
+        .put('{t}copy', at > 10 ? large : '')
+        .run(),
+    ),
+  );
+  t.deepEqual(
+    done.map(({ results }) => results[1]?.value === large && results[0]?.number),
+    upTo(20),
+  );
+});
+
+test(
+  'a burst commits in order below feature level 16, also through a node that refuses batches',
+  clusterScenario({ ...oneNode, management: { level: 15 } }, async (t, s) => {
+    await s.begin();
+    const application = await applicationOf(s);
+    const burst = async (keys: KeyClient, key: string) => {
+      const done = await s.wait(Promise.all(upTo(40).map(() => increment(doorOf(s, keys), key).run())));
+      return done.map(({ results }) => results[0]?.number);
+    };
+    t.deepEqual(await burst(s.client.raw, 'a'), upTo(40));
+    t.deepEqual(await burst(application, 'b'), upTo(40));
+    // Renumbering the field `batch` makes it unknown to this node, as it is to a released one.
+    const [batchTag, unknownTag] = [(7 << 3) | 2, (15 << 3) | 2];
+    let refused = 0;
+    s.cluster.network.watch = (passage) => {
+      if (!isRequest(passage) || passage.message.payload[0] !== batchTag) return true;
+      passage.message.payload[0] = unknownTag;
+      refused++;
+      return true;
+    };
+    t.deepEqual(await burst(application, 'c'), upTo(40));
+    t.is(refused, 1);
   }),
 );

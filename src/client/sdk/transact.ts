@@ -29,6 +29,7 @@ import {
   type TransactionResult,
 } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
+import { commitOptimistically } from './optimistic-commits.js';
 import { limitsOf, millisecondsOf } from './options.js';
 import { type BucketAndKey, Footprint, Transacting } from './transacting.js';
 import { knownInTransactions, type TransactionCallOptions } from './transaction-options.js';
@@ -140,15 +141,17 @@ class Call<T> {
     const { clock, keys } = this.parts;
     const { signal, requestId } = this.options;
     const isWrite = (request.do?.length ?? 0) > 0;
-    // Only the client knows whether an aborted write had been sent.
-    return unlessAborted(isWrite ? undefined : signal, 'no', async () => {
+    const optionsNow = () => {
       if (isWrite && clock.nowMs() >= this.deadline.atMs) {
         throw new RingraftError('TIMEOUT', 'the time was over before the function had ended; nothing was changed');
       }
       const limits = limitsOf({ timeout: this.deadline.leftMs(), signal });
-      const options = { ...limits, ...(request.receipt !== undefined && { requestId }) };
-      return keys.transact(bucket, request, options).catch(this.deadline.rethrow);
-    }).catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
+      return { ...limits, ...(request.receipt !== undefined && { requestId }) };
+    };
+    // Only the client knows whether an aborted write had been sent.
+    return unlessAborted(isWrite ? undefined : signal, 'no', () =>
+      commitOptimistically(keys, bucket, request, optionsNow).catch(this.deadline.rethrow),
+    ).catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
   }
 }
 

@@ -3,10 +3,17 @@
  * is a transaction with a receipt: a failed comparison records nothing, and at most one attempt of all calls commits.
  */
 import { createHash } from 'node:crypto';
-import { afterEffect, ConflictError, RingraftError } from '../../base/index.js';
-import { type KeyClient, receiptProbe, type TransactionRequest, type TransactionResult } from '../core/index.js';
+import { afterEffect, ConflictError, RingraftError, systemClock } from '../../base/index.js';
+import {
+  CallDeadline,
+  type KeyClient,
+  receiptProbe,
+  type TransactionRequest,
+  type TransactionResult,
+} from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import type { Changed } from './entries.js';
+import { commitOptimistically } from './optimistic-commits.js';
 import { type CallOptions, limitsOf, millisecondsOf, type PutOptions } from './options.js';
 import type { Coding } from './transaction.js';
 
@@ -61,7 +68,10 @@ export class UpdateOnce<Read, Write, Key> {
   }
 
   private send(request: TransactionRequest, options: CallOptions): Promise<TransactionResult> {
-    return this.client.transact(this.coding.name, request, { requestId: this.requestId, ...limitsOf(options) });
+    const { timeout, signal } = options;
+    const deadline = timeout === undefined ? undefined : new CallDeadline(systemClock, millisecondsOf(timeout));
+    const optionsNow = () => ({ requestId: this.requestId, ...limitsOf({ timeout: deadline?.leftMs(), signal }) });
+    return commitOptimistically(this.client, this.coding.name, request, optionsNow);
   }
 
   /** A failed comparison does not report the key's revision, which a `ConflictError` must have. */

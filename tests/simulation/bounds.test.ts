@@ -227,10 +227,13 @@ test(
         .lockOf({ bucketId: id, key: Buffer.from(key) });
     await s.wait(raw.put('notes', removed, 'x'.repeat(500)));
     await s.wait(raw.delete('notes', removed));
+    // A write of the same client would wait in that client, not at the lock.
+    const second = s.newClient(7);
+    await s.wait(second.connect());
     const both = raw.transact('notes', { do: [other, key].map((name) => ({ op: 'put', key: name, value })) });
     await s.until(() => lockOf() !== undefined, 1000, 'the transaction has the key');
     // It fits beside the locked value, but not beside that value with the head of its versions.
-    const write = raw.put('notes', key, 'x'.repeat(322));
+    const write = second.raw.put('notes', key, 'x'.repeat(322));
     t.is(await outcomeOf(s, Promise.all([both, write])), 'done');
     t.is(await versionsOf(s, removed), 0);
   }),

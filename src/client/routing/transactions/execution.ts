@@ -84,7 +84,7 @@ export class Execution {
     const { happened } = scope;
     scope.check();
     this.stamp(step);
-    if (predecessor > 0 && step.callSequence !== undefined) step.predecessor = predecessor;
+    if (predecessor > 0 && step.callSequence) step.predecessor = predecessor;
     try {
       const answer = answerIn(await submit(step, timeoutMs, scope));
       scope.happened = happened;

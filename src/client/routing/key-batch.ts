@@ -77,7 +77,12 @@ class Member extends RoutedCall {
   }
 
   override reject(error: Error): void {
-    this.end(isRingraftError(error) ? error.happened : 'no');
+    const isOpen =
+      isRingraftError(error) &&
+      (error.happened === 'unknown' ||
+        (this.call.isWrite && this.call.options.requestId !== undefined && error.mayRetry));
+    // Another node may have a copy of a write with a request id, and a transient refusal is not recorded.
+    this.end(isOpen ? 'unknown' : 'no');
     super.reject(error);
   }
 

@@ -438,7 +438,8 @@ export class OperationPipeline {
 
   private fail(pending: PendingOperation, error: RingraftError): void {
     if (pending.state === OperationState.Settled) return;
-    this.settle(pending, error.happened);
+    // Another node may have a copy of a write with a request id, and a transient refusal is not recorded.
+    this.settle(pending, error.mayRetry && pending.operation.clientId.length > 0 ? 'unknown' : error.happened);
     pending.sink.fail(pending, error);
   }
 

@@ -6,6 +6,8 @@
  * 1. It does nothing that separate requests to its subject could not do.
  * 2. It executes only as many operations as are likely to fit into the response. A read cannot be repeated once a later
  *    write has been applied.
+ * 3. It stops after an operation that has expired in the queue. Another node may have a copy of that one, which the client
+ *    must fence first.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { ReadOptions, WriteOptions } from '../../client/core/index.js';
@@ -119,6 +121,7 @@ function countFitting(items: Items, valueBytes: number, capacityBytes: number): 
   let values = 0;
   const end = items.findIndex((item, at) => {
     if (!isItem(item)) return false;
+    if (isRingraftError(items[at - 1], 'TIMEOUT')) return true;
     const { asked } = item;
     const isOfPast = asked.op === 'history' || (asked.options as ReadOptions).revision !== undefined;
     if (isOfPast || asked.op === 'lease') largestBytes = Number.POSITIVE_INFINITY;

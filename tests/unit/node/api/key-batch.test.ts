@@ -3,15 +3,19 @@
  * Method: requests to a real service with fake nodes.
  */
 import test from '#ava';
+import { levelFor } from '../../../../src/base/index.js';
 import {
   decodePublicAnswer,
   encodePublicRequest,
   keyBatchHeader,
+  OperationKind,
+  OrderRefusal,
   orderHeader,
   orderText,
   type PublicKeyRequest,
   parseOrder,
 } from '../../../../src/protocol/wire/index.js';
+import { refusal, result } from '../../../support/fake-cluster.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 
 const key = Buffer.from('k');
@@ -48,6 +52,40 @@ test('a key’s batch is refused whole if its subject does not permit an operati
     { revision: 1 },
     { error: { code: 'BAD_REQUEST' } },
     { value: put.value },
+  ]);
+});
+
+test('a key’s batch stops after an operation that has expired in the queue', async (t) => {
+  const { ask, bus, cluster } = await startServiceFixture({ limits: { maxRequests: 1, maxBytes: 1e6 } });
+  bus.delayMs = () => 20;
+  void bus.request('kv.get.default.other', Buffer.alloc(0));
+  const body = encodePublicRequest('KvKeyBatchRequest', { ops: [{ ...put, timeoutMs: 5 }, put] });
+  const { message } = await ask('kv.put.default.k', body, { [keyBatchHeader]: 'true' });
+  t.deepEqual(
+    decodePublicAnswer('KvBatchAnswer', message.payload).results?.map(({ error }) => error?.code),
+    ['TIMEOUT'],
+  );
+  t.deepEqual(cluster.applied, []);
+});
+
+test('a write with a request id that was refused for now is fenced before the next, since it may have a copy', async (t) => {
+  const { ask, client, clock, cluster } = await startServiceFixture();
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('callOrder') };
+  await clock.advance(10_000);
+  // The response reports the new epoch, so the client fetches the map.
+  await clock.until(client.get('default', 'k'));
+  await clock.advance(100);
+  let isFenced = false;
+  cluster.script = ({ kind, clientId, predecessor, requestId }) => {
+    isFenced ||= kind === OperationKind.FenceKey;
+    if (predecessor) return result(requestId, { code: OrderRefusal.OutOfOrder });
+    return clientId.length > 0 ? refusal(requestId, 'BUSY') : result(requestId, { revision: isFenced ? 2 : 1 });
+  };
+  const body = encodePublicRequest('KvKeyBatchRequest', { ops: [{ ...put, requestId: 'once', timeoutMs: 8 }, put] });
+  const { message } = await ask('kv.put.default.k', body, { [keyBatchHeader]: 'true', [orderHeader]: '7 1 1' });
+  t.like(decodePublicAnswer('KvBatchAnswer', message.payload).results, [
+    { error: { happened: 'no' } },
+    { revision: 2 },
   ]);
 });
 

@@ -296,6 +296,7 @@ export class Exchange {
   private sweep(nowMs: number): void {
     this.attempts.sweep(nowMs);
     this.live.forEach((pending) => {
+      if (nowMs >= pending.deadlineMs) pending.window?.extendDeadline?.(pending);
       if (nowMs >= pending.deadlineMs) this.fail(pending, pending.timeoutError(this.deps.bus.isConnected('client')));
       if (nowMs < pending.dueMs) return;
       if (pending.state === RequestState.Sent) this.onOverdue(pending, nowMs);

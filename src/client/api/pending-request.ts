@@ -35,6 +35,8 @@ export type RequestWindow = {
   admits(pending: PendingRequest, nowMs: number): boolean;
   /** Called when the request is settled or has stalled. It may not have been admitted. */
   release(pending: PendingRequest): void;
+  /** Called before the request times out. */
+  extendDeadline?(pending: PendingRequest): void;
 };
 
 export class PendingRequest implements Cancellable {

@@ -63,11 +63,16 @@ const minWindowBytes = 64 * 1024;
 const maxWindowBytes = 8 * 1024 * 1024;
 const maxGrowth = 8;
 const resultOverheadBytes = 64;
+/** The assumed size of the first results. Caution costs a round trip; it is the most that a streamed batch returns. */
+const usualGuessBytes = 1024;
+const cautiousGuessBytes = 16 * 1024;
+const slowBytesPerMs = 1000;
 
 /** What the bulk reads of a client have measured of its link. */
 export class Downlink {
   windowBytes = minWindowBytes;
   minRoundTripMs = 2 * targetBacklogMs;
+  isSlow = false;
 }
 
 /**
@@ -76,7 +81,7 @@ export class Downlink {
  */
 export class ReadWindow extends WeightedWindow {
   /** The moving average of the size of a result, or a guess before the first. */
-  resultBytes = 1024;
+  resultBytes: number;
   private progressMs = Number.NEGATIVE_INFINITY;
   /** One request at a time is timed, and the bytes that arrive meanwhile give the rate. */
   private sample: { pending: PendingRequest; readonly beganMs: number; bytes: number } | undefined;
@@ -87,17 +92,13 @@ export class ReadWindow extends WeightedWindow {
     private readonly link: Downlink,
   ) {
     super(clock, send, link.windowBytes);
-  }
-
-  /** The timeout of a request does not run while it waits for earlier ones that make progress. */
-  override admits(pending: PendingRequest, nowMs: number): boolean {
-    if (super.admits(pending, nowMs)) return true;
-    this.extendDeadline(pending);
-    return false;
+    this.resultBytes = link.isSlow ? cautiousGuessBytes : usualGuessBytes;
   }
 
   override release(pending: PendingRequest): void {
     if (this.sample?.pending === pending && !pending.isDecided) this.sample = undefined;
+    // A stalled request uses no bandwidth. Otherwise keys of a shard that is down would hold up the rest, window by window.
+    if (!pending.isSettled && pending.overflows === 0) this.resultBytes += (resultOverheadBytes - this.resultBytes) / 8;
     super.release(pending);
   }
 
@@ -123,6 +124,7 @@ export class ReadWindow extends WeightedWindow {
     const factor = Math.min(maxGrowth, (targetBacklogMs + this.link.minRoundTripMs) / tookMs);
     this.limit = Math.min(maxWindowBytes, Math.max(factor < 1 ? minWindowBytes : this.limit, factor * sample.bytes));
     this.link.windowBytes = this.limit;
+    if (2 * sample.bytes >= minWindowBytes) this.link.isSlow = sample.bytes < slowBytesPerMs * tookMs;
   }
 
   /** A value did not fit into the response to a batch, so its request queues again with a higher estimate. */
@@ -131,7 +133,8 @@ export class ReadWindow extends WeightedWindow {
     this.release(pending);
   }
 
-  private extendDeadline(pending: PendingRequest): void {
+  /** The timeout of a request does not run while it waits for earlier ones that make progress. */
+  extendDeadline(pending: PendingRequest): void {
     pending.deadlineMs = Math.max(pending.deadlineMs, this.progressMs + pending.timeoutMs);
   }
 }

@@ -129,6 +129,12 @@ test('requests for a shard that is down do not fill the node’s window', async 
   await client.close();
 });
 
+test('a bulk read serves its healthy keys although those before them get no result', async (t) => {
+  const { client, clock, cluster } = await begin();
+  cluster.script = ({ key }) => (key.toString() === 'healthy' ? undefined : 'lost');
+  t.true((await clock.until(client.getMany('default', [...named(300), 'healthy']))).at(-1)?.ok);
+});
+
 test('a bulk call travels in large batches if only one response to a request arrives', async (t) => {
   const { bus, clock, client, sent } = await begin();
   const answered = new Set<string>();
@@ -178,7 +184,7 @@ test('large values and bulk calls cross 2 Mbit/s once in each direction, beside 
     const keys = named(count, `${total}/`);
     const pairs = keys.map((key) => [key, Buffer.alloc(size)] as const);
     for (const call of [
-      () => client.putMany('default', pairs, { requestId: 'load' }),
+      () => client.putMany('default', pairs, count === 1 ? { requestId: 'load' } : {}),
       () => client.getMany('default', keys),
     ]) {
       const beside = pause(clock, 1000).then(() => incr('n', { timeoutMs: count === 1 ? 5000 : 2000 }));
@@ -186,7 +192,7 @@ test('large values and bulk calls cross 2 Mbit/s once in each direction, beside 
       t.deepEqual([outcomes.find(({ ok }) => !ok), other], [undefined, 'done'], `${count} of ${size} bytes`);
     }
     total += count * size;
-    t.true(Math.max(up.bytes, down.bytes) < 1.05 * total);
+    for (const { bytes } of [up, down]) t.true(bytes > total && bytes < 1.05 * total, `${bytes} bytes for ${total}`);
   }
 });
 

@@ -187,3 +187,13 @@ test(
     ]);
   }),
 );
+
+test(
+  'a transaction that recalls the outcome of another kind of write stops its batch, and not the shard',
+  clusterScenario(small, async (t, s) => {
+    const { run, codes, value } = await begin(s);
+    await run(put('no answer'), { ...get, sequence: 100 });
+    t.is((await codes({ ...step(StepKind.Transact), sequence: 100 }, put('next')))[1], OutOfOrder);
+    t.is(await value(), 'no answer');
+  }),
+);

@@ -40,9 +40,14 @@ function isDecided({ kind }: Command, outcome: Outcome): boolean {
   if (outcome === elsewhereOutcome || outcome === expiredOutcome) return false;
   if (code === notUnique || isOrderRefusal(code)) return false;
   if (kind !== CommandKind.Transaction || oldValue === undefined) return true;
-  const { status, outcomes } = decodeTransactionAnswer(oldValue);
-  if (status === TransactionStatus.Impossible) return outcomes[0]?.code !== notUnique;
-  return status === TransactionStatus.Done;
+  try {
+    const { status, outcomes } = decodeTransactionAnswer(oldValue);
+    if (status === TransactionStatus.Impossible) return outcomes[0]?.code !== notUnique;
+    return status === TransactionStatus.Done;
+  } catch {
+    // A reused sequence has recalled the value of another kind of command. That must not stop every replica.
+    return false;
+  }
 }
 
 /** The steps that finish a transaction have no operations, so they pass every fence. */

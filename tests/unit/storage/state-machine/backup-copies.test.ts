@@ -18,6 +18,7 @@ import {
   encodeRemovalsFrom,
   isKnownSince,
 } from '../../../../src/storage/state-machine/changes/removals.js';
+import { listOf } from '../../../support/list-of.js';
 import { type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
 
 const cut = 'one';
@@ -253,4 +254,25 @@ test('a slowly read chunk ends before the requester times out, and the next one 
   t.not(first?.next, undefined);
   copies.setRate(2 ** 30);
   t.is((first?.records ?? 0) + ((await read(first?.next))?.records ?? 0), 400);
+});
+
+test('key fences and logged reads leave no trace in changes, histories or copies', async (t) => {
+  const featureLevel = levelFor('callOrder');
+  const write = (value: string) => ({ featureLevel, commands: [{ key: 'k', value, maxVersions: 5 }] });
+  const commands = [CommandKind.FenceKey, CommandKind.Get, CommandKind.Exists]
+    .flatMap((kind) => ['k', 'missing'].map((key) => ({ kind, key })))
+    .map((spec, at) => ({ ...spec, sequence: at + 1, order: { callSequence: at + 1 } }));
+  const observe = async (between: EntrySpec['commands']) => {
+    const fixture = await started(t, write('first'));
+    const session = { featureLevel, client: 'client-1', ackedBelow: 1, commands: between };
+    const request = { featureLevel, client: 'request1', commands: between.slice(2, 3) };
+    for (const entry of [session, request, write('second')]) await fixture.apply(entry);
+    await takeCopy(fixture);
+    const changes = listOf(fixture.store.changesSince(theShard, 0));
+    return { changes, lines: await linesOf(fixture, 'keys'), fences: fixture.store.calls.keyFences };
+  };
+  const plain = await observe([]);
+  t.is(plain.changes?.length, 2);
+  t.regex(JSON.stringify(plain.lines), /first/, 'the copy has the history');
+  t.deepEqual(await observe(commands), { ...plain, fences: 2 });
 });

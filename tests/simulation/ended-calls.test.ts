@@ -211,3 +211,17 @@ test.serial(
     t.is(bus.sent.filter((subject) => subject.includes('.scan.')).length, 1);
   }),
 );
+
+test.serial(
+  'a putMany without a connection does not take one timeout for each window of bytes',
+  storeScenario({ grants: logins['an application'] }, async (t, s, { store, bus }) => {
+    const bucket = store.bucket('sharded');
+    await s.wait(bucket.put('k', 'v'));
+    bus.setConnected(false);
+    const startMs = s.world.nowMs;
+    const pairs = Array.from({ length: 200 }, (_, at) => [`k${at}`, Buffer.alloc(10_000)] as const);
+    const error = await s.wait(t.throwsAsync(bucket.putMany(pairs, { timeout: 200 })));
+    t.like(error, { code: 'UNREACHABLE', happened: 'no' });
+    t.true(s.world.nowMs - startMs < 600, `${s.world.nowMs - startMs} ms`);
+  }),
+);

@@ -28,6 +28,7 @@ export type AdmissionDeps = {
   readonly maxBulkInFlight: number;
   /** Resolves when all that was dispatched has reached the NATS server. */
   readonly flush: () => Promise<void>;
+  readonly isConnected: () => boolean;
 };
 
 class Pool {
@@ -81,9 +82,9 @@ export class Admission {
     private readonly deps: AdmissionDeps,
     onCapacity: () => void,
   ) {
-    const { clock, flush, maxInFlight, maxBulkInFlight } = deps;
+    const { clock, flush, isConnected, maxInFlight, maxBulkInFlight } = deps;
     const lane = (limit: number): Lane =>
-      new Lane(new Pool(limit, new LinkWindow(clock, flush, onCapacity)), stalledPerSlot * limit);
+      new Lane(new Pool(limit, new LinkWindow(clock, flush, isConnected, onCapacity)), stalledPerSlot * limit);
     this.urgent = lane(Number.POSITIVE_INFINITY);
     this.small = lane(maxInFlight);
     this.large = lane(maxBulkInFlight);

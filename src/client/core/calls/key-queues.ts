@@ -56,6 +56,8 @@ export class KeyQueues {
   private readonly table: KeyTable<KeyQueue>;
   /** The queues in which a waiting call may now have its turn. */
   private readonly changed: KeyQueue[] = [];
+  /** The position of the key that last held a multi-key call back. The next check starts there, to keep the work linear. */
+  private readonly blockedAt = new WeakMap<Call, number>();
 
   /** `onTurn` is called a second time, with `isAwaited`, if a single call starts to wait for a bulk call's turn. */
   constructor(
@@ -97,10 +99,10 @@ export class KeyQueues {
     return queuesOf(call).some((queue) => queue.head !== undefined);
   }
 
-  /** Whether a read waits for calls that have been in flight since `sinceMs`, or for other reads to let a write pass. */
+  /** Whether a read waits for calls that have been in flight since `sinceMs`, or for a call that must wait itself. */
   isStuck(read: Call, sinceMs: number): boolean {
-    return queuesOf(read).some(({ exclusive }) => {
-      if (exclusive === undefined) return read.state === CallState.Queued;
+    return queuesOf(read).some(({ active, exclusive }) => {
+      if (active === 0 || exclusive === undefined) return read.state === CallState.Queued;
       const first = Array.isArray(exclusive) ? exclusive.find((call) => !call.isSettled) : exclusive;
       return first?.state === CallState.Dispatched && first.admittedMs <= sinceMs;
     });
@@ -181,7 +183,8 @@ export class KeyQueues {
 
   private announce(queue: KeyQueue, turn: Turn, first: Call): void {
     if (first.bulk !== undefined && !queue.isAwaited) {
-      queue.bulkTurns = queue.bulkTurns === undefined ? [turn] : [...queue.bulkTurns.filter(isReady), turn];
+      if (queue.bulkTurns === undefined) queue.bulkTurns = [turn];
+      else if (queue.bulkTurns.push(turn) > 2 * queue.active) queue.bulkTurns = queue.bulkTurns.filter(isReady);
     }
     this.onTurn(turn, queue.isAwaited);
   }
@@ -208,7 +211,13 @@ export class KeyQueues {
     const isWrite = (at: number): boolean => ((call.access as readonly KeyAccess[])[at] as KeyAccess).isWrite;
     const isNext = (queue: KeyQueue, at: number): boolean =>
       queue.head === call && (queue.permits(isWrite(at)) || queue.exclusive === turn);
-    if (!queues.every(isNext)) return false;
+    const from = this.blockedAt.get(call) ?? 0;
+    for (let checked = 0; checked < queues.length; checked++) {
+      const at = (from + checked) % queues.length;
+      if (isNext(queues[at] as KeyQueue, at)) continue;
+      if (at !== from) this.blockedAt.set(call, at);
+      return false;
+    }
     call.state = CallState.Ready;
     for (const [at, queue] of queues.entries()) {
       queue.waiting?.shift();

@@ -16,15 +16,18 @@ export class LinkWindow {
   private minRoundTripMs = Number.POSITIVE_INFINITY;
   /** Identifies the confirmation that is awaited, if any. */
   private confirmation: Promise<void> | undefined;
+  /** The last calls ended without a connection. Until it returns, a limit would only make a bulk call fail slowly. */
+  private isDown = false;
 
   constructor(
     private readonly clock: Clock,
     private readonly flush: () => Promise<void>,
+    private readonly isConnected: () => boolean,
     private readonly onConfirmed: () => void,
   ) {}
 
   get isOpen(): boolean {
-    return this.unconfirmedBytes < this.windowBytes;
+    return this.unconfirmedBytes < this.windowBytes || (this.isDown && !this.isConnected());
   }
 
   add(bytes: number, nowMs: number): void {
@@ -35,7 +38,8 @@ export class LinkWindow {
 
   /** Called when no call is in flight. A server that confirms nothing must not keep calls from starting and failing. */
   reset(): void {
-    if (this.confirmation !== undefined && this.isOpen) return;
+    if (this.confirmation !== undefined && this.unconfirmedBytes < this.windowBytes) return;
+    this.isDown = this.confirmation !== undefined && !this.isConnected();
     this.unconfirmedBytes = 0;
     this.confirmation = undefined;
   }

@@ -29,7 +29,6 @@ export type SchedulerDeps = AdmissionDeps & {
   readonly random: Random;
   /** Random if absent. */
   readonly writer?: number;
-  readonly isConnected: () => boolean;
   /** Must not throw, and must settle each call by its deadline. */
   readonly dispatch: (turn: Turn) => void;
 };

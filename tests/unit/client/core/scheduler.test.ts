@@ -6,6 +6,7 @@ import { getEventListeners } from 'node:events';
 import test from '#ava';
 import { pause, randomBetween, seededRandom } from '../../../../src/base/index.js';
 import { accessesOf, type Call } from '../../../../src/client/core/calls/call.js';
+import { Fifo } from '../../../../src/client/core/calls/fifo.js';
 import { abortSignal } from '../../../../src/client/core/index.js';
 import { ConsistencyLevel } from '../../../../src/protocol/wire/index.js';
 import { outcomeOf, ScriptedClient, succeed, timeOut } from './scripted-transport.js';
@@ -166,4 +167,43 @@ test('a read passes a stuck write only if it is served at a level that permits s
   t.deepEqual([client.round(), client.round()], [['incr k'], ['get k']]);
   t.like(await strong, { revision: 1, maybeStale: false });
   t.deepEqual(client.calls.counts, idle);
+});
+
+test('a weak read passes a transaction that waits for a stuck write of another key', async (t) => {
+  const client = new ScriptedClient();
+  void [client.incr('b', 'k'), client.incr('b', 'stuck')];
+  void client.transact('b', { do: ['k', 'stuck'].map((key) => ({ op: 'incr', key })) });
+  void client.get('b', 'k', { consistency: 'one' });
+  succeed(client.inFlight[0]);
+  await client.clock.advance(250);
+  t.deepEqual(client.names, ['incr stuck', 'get k']);
+});
+
+test('a getMany that repeats one key takes linear work', (t) => {
+  const client = new ScriptedClient(1);
+  const submit = client.calls.submit.bind(client.calls);
+  let checks = 0;
+  const get = (call: Call, name: string | symbol) => {
+    if (name === 'state') checks++;
+    return Reflect.get(call, name);
+  };
+  client.calls.submit = (call) => submit(new Proxy(call, { get }));
+  void client.getMany('b', new Array<string>(500).fill('k'));
+  t.true(checks < 20 * 500, `${checks} checks`);
+});
+
+test('a getTogether behind writes of all its keys takes linear work', (t) => {
+  const client = new ScriptedClient();
+  const keys = named('k', 500);
+  void [client.deleteMany('b', keys), client.getTogether('b', keys)];
+  const { peek } = Fifo.prototype;
+  let checks = 0;
+  Fifo.prototype.peek = function () {
+    checks++;
+    return peek.call(this);
+  };
+  client.round();
+  Fifo.prototype.peek = peek;
+  t.is(client.names[0], 'get k0');
+  t.true(checks < 20 * 500, `${checks} checks`);
 });

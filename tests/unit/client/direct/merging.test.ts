@@ -7,6 +7,7 @@ import test from '#ava';
 import { type Clock, type NodeId, type RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
+import { connectClient } from '../../../../src/client/direct/index.js';
 import { decodeMergeRequest, encodeMergeFacts } from '../../../../src/protocol/wire/index.js';
 import { type Fixture, rejection, startFixture } from '../../../support/client-fixture.js';
 import { refusal, result } from '../../../support/fake-cluster.js';
@@ -33,7 +34,7 @@ for (const [title, check] of Object.entries(mergingChecks)) {
       new FakeMerging(cluster);
       const client: KeyClient =
         door === 'of administrators'
-          ? fixture.client
+          ? await clock.until(connectClient(bus, { cluster: 'test', clock, random: seededRandom(7) }))
           : connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(7) });
       if (door.endsWith('keys')) holdToKeys(bus, clock);
       await t.notThrowsAsync(clock.until(check(client, 'own.'), 600_000));

@@ -7,7 +7,8 @@ import { pause, seededRandom } from '../../../../src/base/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { TrafficMeter } from '../../../../src/protocol/transport/traffic-meter.js';
-import { FakeCluster } from '../../../support/fake-cluster.js';
+import { FakeCluster, refusal } from '../../../support/fake-cluster.js';
+import { FakeMerging } from '../../../support/fake-merging.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -66,6 +67,19 @@ test('bulk calls that take several timeouts get through', async (t) => {
   const read = await clock.until(client.getMany('default', keys));
   t.is([...written, ...read].filter(({ ok }) => !ok).length, 0);
   t.true(Math.max(up.bytes, down.bytes) < 1.1 * keys.length * value.length, `${up.bytes} up, ${down.bytes} down`);
+});
+
+test('the deadline that a leaderless write carries allows for the uplink once that is known to be slow', async (t) => {
+  const { clock, cluster, client, up } = await begin();
+  new FakeMerging(cluster);
+  const { script } = cluster;
+  cluster.script = (operation, node) => {
+    const isLate = clock.wallMs() > (cluster.batches.at(-1)?.batch.notAfterMs ?? 0);
+    return isLate ? refusal(operation.requestId, 'BUSY') : script(operation, node);
+  };
+  const value = Buffer.alloc(300_000);
+  for (const key of ['a', 'b']) await clock.until(client.put('newest', key, value));
+  t.is(Math.round(up.bytes / value.length), 3);
 });
 
 test('a request that has left and got no response is resent', async (t) => {

@@ -2,7 +2,7 @@
  * What the direct client and a node's client have in common: the routing layer as the core's transport, scans, and
  * administration. A subclass decides when calls are dispatched.
  */
-import { checkedOptions, isRingraftError, type Random } from '../../base/index.js';
+import { checkedOptions, isRingraftError, type Random, systemClock } from '../../base/index.js';
 import type { Bus, Inbox } from '../../protocol/transport/index.js';
 import { type ClusterMapAnswer, type MapBucket, writerOfClient } from '../../protocol/wire/index.js';
 import type {
@@ -123,6 +123,8 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const backlog = new LinkBacklog(bus, clock);
     this.pipeline = new OperationPipeline({
       ...deps,
+      // It cancels its own timers, so the hot path need not track them.
+      clock: options.clock ?? systemClock,
       clientId,
       door,
       node,

@@ -32,7 +32,7 @@ export class WindowQueues {
 
   /** Removes the writes that are past their deadline, at most once per `waitingSweepIntervalMs`. */
   takeExpired(nowMs: number): PendingOperation[] {
-    if (nowMs < this.nextExpiryMs) return [];
+    if (this.queues.size === 0 || nowMs < this.nextExpiryMs) return [];
     this.nextExpiryMs = nowMs + waitingSweepIntervalMs;
     const all = this.takeAll();
     for (const pending of all) if (nowMs < pending.deadlineMs) this.add(pending);

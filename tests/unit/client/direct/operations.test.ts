@@ -3,7 +3,7 @@
  */
 import test from '#ava';
 import { bucketId, isRingraftError, type RingraftError } from '../../../../src/base/index.js';
-import { type WriteOptions } from '../../../../src/client/core/index.js';
+import type { WriteOptions } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { rejection, startFixture } from '../../../support/client-fixture.js';

@@ -23,7 +23,7 @@ export async function commitOptimistically(
   client: Client,
   bucket: string,
   request: TransactionRequest,
-  optionsNow: () => TransactionOptions,
+  optionsNow: () => TransactionOptions & { readonly timeoutMs?: number },
 ): Promise<TransactionResult> {
   const nameOf = (part: { readonly bucket?: string | undefined; readonly key: Key }): string =>
     `${part.bucket ?? bucket} ${mapKey(toBytes(part.key, 'key'))}`;

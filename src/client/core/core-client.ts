@@ -73,6 +73,15 @@ function checkNames({ field, lease, requestId }: Partial<Record<'field' | 'lease
   if (typeof requestId === 'string') checkWellFormed(requestId, 'request id');
 }
 
+const ignore = (): void => {};
+const resolvers: { resolve: Settle<never>; reject: (error: unknown) => void } = { resolve: ignore, reject: ignore };
+
+/** A promise executor that all calls share, which spares each of them a closure. */
+function keepResolvers(resolve: typeof resolvers.resolve, reject: typeof resolvers.reject): void {
+  resolvers.resolve = resolve;
+  resolvers.reject = reject;
+}
+
 export abstract class CoreClient extends ManyMethods {
   /** @internal */
   protected abstract readonly calls: CallSink;
@@ -83,10 +92,16 @@ export abstract class CoreClient extends ManyMethods {
   }
 
   protected ask<T>(method: Method<T>, bucket: string, key: Key, value: Key, options: Options): Promise<T> {
-    return new Promise((resolve, reject) => {
+    const promise = new Promise<T>(keepResolvers);
+    const { resolve, reject } = resolvers;
+    keepResolvers(ignore, ignore);
+    try {
       const own = this.ownOptions(method, options);
-      this.submit(this.callOf(method, bucket, key, value, own, resolve, reject), own);
-    });
+      this.submit(this.callOf(method, bucket, key, value, own, resolve as Settle<T>, reject), own);
+    } catch (error) {
+      reject(error);
+    }
+    return promise;
   }
 
   protected askMany<T>(method: Method<T>, bucket: string, keys: ManyKeys, options: Options): Promise<Settled<T>[]> {

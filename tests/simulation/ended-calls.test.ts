@@ -2,6 +2,7 @@
  * Goal: a watch, scan, count, lock or admin command that has ended holds nothing on a node, sends nothing more and leaves
  * no timer. Method: a store with each kind of login on a simulated node, whose responses the test can drop.
  */
+import { getEventListeners } from 'node:events';
 import test from '#ava';
 import { pause, systemClock } from '../../src/base/index.js';
 import { timeLeft } from '../../src/client/core/index.js';
@@ -106,6 +107,71 @@ for (const [login, grants] of Object.entries(logins)) {
     t.is(await s.wait(failure), 'CLOSED');
     await s.run(2000);
     t.is(await leases(s), 0);
+  });
+
+  check('no call starts while close withdraws a waiter', async (t, s, { store, bus }) => {
+    const bucket = store.bucket('sharded');
+    await s.wait(bucket.lock('web.a', { ttl }));
+    const waiter = codeOf(bucket.lock('web.a', { ttl }));
+    await s.run(1000);
+    bus.bytesPerMs = 5;
+    void codeOf(bucket.get('web.b'));
+    const queued = bucket.put('web.b', 'v');
+    const closed = store.close();
+    const calls: Promise<unknown>[] = [
+      queued,
+      bucket.put('web.c', 'v'),
+      bucket.putMany([['web.d', 'v']]),
+      bucket.transaction().put('web.e', 'v').run(),
+      bucket.lease('{web.f}'),
+      bucket.count({ prefix }),
+      bucket.findCount({ age: 1 }, { prefix }),
+      bucket.replica({ prefix }).fresh(),
+      ...(grants === undefined ? [store.admin.removeBucket('ordered')] : []),
+    ];
+    const outcomes = Promise.all(calls.map((call) => call.catch(({ code, happened }) => `${code} ${happened}`)));
+    t.deepEqual(await s.wait(outcomes, 1), Array(calls.length).fill('CLOSED no'));
+    await s.wait(Promise.all([closed, waiter]));
+    t.is(await leases(s), 1);
+  });
+
+  check('a grant that timed out is revoked, and an older lease of its name is not', async (t, s, { store, bus }) => {
+    const bucket = store.bucket('sharded');
+    await s.wait(s.client.raw.grant('sharded', '{web.other}', 3_600_000));
+    await s.wait(bucket.get('web.a'));
+    bus.isDeaf = true;
+    const failures = ['{web.own}', '{web.other}'].map((name) => codeOf(bucket.lease(name, { ttl })));
+    await s.run(100);
+    t.is(await leases(s), 2);
+    t.deepEqual(await s.wait(Promise.all(failures)), ['TIMEOUT', 'TIMEOUT']);
+    bus.isDeaf = false;
+    await s.run(5000);
+    t.is(await leases(s), 1);
+    t.truthy(await s.wait(s.client.raw.lease('sharded', '{web.other}')));
+  });
+
+  check('scans, counts, watches and waiters share one listener of their signal', async (t, s, { store, bus }) => {
+    const bucket = store.bucket('sharded');
+    const control = new AbortController();
+    const { signal } = control;
+    const options = { prefix, signal };
+    await s.wait(Promise.all([listOf(bucket.scan(options)), bucket.count(options)]));
+    t.is(getEventListeners(signal, 'abort').length, 0);
+    bus.isDeaf = true;
+    const calls = [1, 2].flatMap((): Promise<unknown>[] => [
+      listOf(bucket.scan(options)),
+      listOf(bucket.find({ age: 1 }, options)),
+      listOf(bucket.watch(options)),
+      bucket.count(options),
+      bucket.replica({ prefix }).fresh({ signal }),
+      bucket.lock('web.a', { signal }),
+    ]);
+    const ended = Promise.allSettled(calls);
+    await s.run(10);
+    t.is(getEventListeners(signal, 'abort').length, 1);
+    control.abort();
+    await s.wait(ended, 1);
+    t.is(getEventListeners(signal, 'abort').length, 0);
   });
 
   check('renewals do not wait for stuck calls on their keys', async (t, s, { store, bus }) => {

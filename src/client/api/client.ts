@@ -57,12 +57,12 @@ export class RequestsClient extends CoreClient implements KeyClient {
     keys: ManyKeys,
     options: ReadOptions,
   ): Promise<Settled<T>[]> {
-    this.transport.exchange.checkOpen();
+    this.checkOpen();
     return super.askMany(method, bucket, keys, options);
   }
 
   protected override askBatch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
-    this.transport.exchange.checkOpen();
+    this.checkOpen();
     return super.askBatch(bucket, operations);
   }
 
@@ -81,7 +81,14 @@ export class RequestsClient extends CoreClient implements KeyClient {
   private rangeDeps(bucket: string): FindingParts {
     const { bus, timeoutMs } = this.parts;
     const { exchange } = this.transport;
-    return { bus, exchange, snapshots: this.snapshots, timeoutMs, placeOf: () => this.transport.placeOf(bucket) };
+    return {
+      bus,
+      exchange,
+      snapshots: this.snapshots,
+      timeoutMs,
+      checkOpen: () => this.checkOpen(),
+      placeOf: () => this.transport.placeOf(bucket),
+    };
   }
 
   find(bucket: string, where: Where, options: FindOptions = {}): AsyncGenerator<FoundItem> {
@@ -103,6 +110,7 @@ export class RequestsClient extends CoreClient implements KeyClient {
 
   private async shutDown(): Promise<void> {
     const { bus, ownsBus } = this.parts;
+    this.beginClose();
     this.snapshots.releaseAll();
     this.calls.close();
     this.transport.exchange.close();

@@ -9,7 +9,7 @@ import {
   wrongOption,
 } from '../../base/index.js';
 import { type Bus, natsOptionNames } from '../../protocol/transport/index.js';
-import { connectKinds, defaultTimeoutMs, type KeyClient } from '../core/index.js';
+import { connectKinds, defaultTimeoutMs } from '../core/index.js';
 import { RequestsClient } from './client.js';
 import type { RequestsOptions } from './types.js';
 
@@ -34,7 +34,7 @@ const requestsOptions = knownOptions({
  * Creates a client that needs only an application's permissions, on a bus that has the `client` lane. It sends nothing
  * until it is used. Throws BAD_REQUEST for invalid options.
  */
-export function connectRequests(bus: Bus, options: RequestsOptions): KeyClient {
+export function connectRequests(bus: Bus, options: RequestsOptions): RequestsClient {
   const wrong = wrongOption(options, requestsOptions);
   if (wrong !== undefined) throw wrong;
   if (options.prefix === undefined) throw new RingraftError('BAD_REQUEST', 'the option prefix is missing');

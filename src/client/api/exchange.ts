@@ -11,11 +11,13 @@ import type { Bus } from '../../protocol/transport/index.js';
 import { orderHeader, orderText } from '../../protocol/wire/index.js';
 import {
   abortedError,
+  addAbortListener,
   attemptTimeout,
   type Call,
   LiveRequests,
   nodesPerBackoffStep,
   refusalBackoff,
+  removeAbortListener,
   type TraceSource,
   waitingSweepIntervalMs,
 } from '../core/index.js';
@@ -82,10 +84,6 @@ export class Exchange {
     if (this.live.all.some(isParkedWrite)) await new Promise<void>((resolve) => this.onUnparked.push(resolve));
   }
 
-  checkOpen(): void {
-    if (this.live.isClosed) throw new RingraftError('CLOSED', 'the client is closed');
-  }
-
   /** Sends a request that has no place in the order of calls. Rejects with its error, or with why no response came. */
   async ask<T>(apiCall: ApiCall<T>, timeoutMs: number, signal?: AbortSignal): Promise<T> {
     if (!(timeoutMs > 0)) {
@@ -100,11 +98,11 @@ export class Exchange {
         const pending = this.add(new PendingRequest(this, apiCall, { succeed, fail }, limits, undefined));
         if (apiCall.weight) pending.window = this.ranges;
         abort = () => fail(abortedError(signal as AbortSignal, pending.cancel()));
-        signal?.addEventListener('abort', abort);
+        addAbortListener(signal, abort);
         this.send(pending);
       });
     } finally {
-      signal?.removeEventListener('abort', abort);
+      removeAbortListener(signal, abort);
     }
   }
 
@@ -130,7 +128,7 @@ export class Exchange {
   }
 
   private add(pending: PendingRequest): PendingRequest {
-    this.checkOpen();
+    if (this.live.isClosed) throw new RingraftError('CLOSED', 'the client is closed');
     // NATS denies this user the reply subscription: `inboxPrefix` is missing or belongs to another user.
     const { refusal } = this.attempts.subscription;
     if (refusal !== undefined) throw refusal;

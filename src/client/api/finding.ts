@@ -99,6 +99,7 @@ export type FindingParts = {
   readonly snapshots: OpenSnapshots;
   /** The default timeout of a request. */
   readonly timeoutMs: number;
+  readonly checkOpen: () => void;
   /** Throws NOT_FOUND for an invalid bucket name. */
   readonly placeOf: () => Place;
 };
@@ -126,8 +127,8 @@ export const findPages = (parts: FindingParts, where: Where, given: FindOptions)
   });
 
 async function* itemsOf(parts: FindingParts, asked: FindParameters, options: FindOptions): AsyncGenerator<FoundItem> {
-  const { exchange, timeoutMs, placeOf } = parts;
-  exchange.checkOpen();
+  const { exchange, timeoutMs, checkOpen, placeOf } = parts;
+  checkOpen();
   const place = placeOf();
   let left = scanLimit(options);
   let { after } = options;
@@ -146,14 +147,14 @@ async function* itemsOf(parts: FindingParts, asked: FindParameters, options: Fin
 
 /** Counts the matches, or those before the key `rank`, within the limit. */
 export async function findNumber(
-  { bus, exchange, snapshots, timeoutMs, placeOf }: FindingParts,
+  { bus, exchange, snapshots, timeoutMs, checkOpen, placeOf }: FindingParts,
   where: Where,
   given: FindOptions,
   more: Pick<FindParameters, 'count' | 'rank'>,
 ): Promise<number | undefined> {
   const options = captureRange(given, findOptions);
   const asked = { ...askedBy(where, options), ...more };
-  exchange.checkOpen();
+  checkOpen();
   const place = placeOf();
   const call = new CancellableRead(bus, place.prefix, new FindCall(place, asked, readNumber));
   const response = exchange.ask(call, options.timeoutMs ?? timeoutMs, signalIn(options));

@@ -3,6 +3,7 @@ import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
   abortedWith,
+  addAbortListener,
   addExpiries,
   boundsAfter,
   captureRange,
@@ -12,6 +13,7 @@ import {
   noticeTimeoutMs,
   type OpenSnapshots,
   outOfTime,
+  removeAbortListener,
   type ScanBounds,
   type ScanItem,
   type ScanOptions,
@@ -40,6 +42,7 @@ export type PagesParts = {
   /** The default timeout of a scan. */
   readonly timeoutMs: number;
   readonly client: Pick<KeyClient, 'batch' | 'get'>;
+  readonly checkOpen: () => void;
   /** Throws NOT_FOUND for an invalid bucket name. */
   readonly placeOf: () => Place;
 };
@@ -60,10 +63,10 @@ export const scanPages = (parts: PagesParts, options: ScanOptions): AsyncGenerat
 async function* scan(parts: PagesParts, options: ScanOptions): AsyncGenerator<ScanItem> {
   if (options.withOver === true)
     throw new RingraftError('BAD_REQUEST', 'withOver cannot be asked for on the public subjects');
-  parts.exchange.checkOpen();
+  parts.checkOpen();
   const pages = new Pages(parts, options);
   const signal = signalIn(options);
-  signal?.addEventListener('abort', pages.end);
+  addAbortListener(signal, pages.end);
   try {
     if (options.snapshot !== true) return yield* itemsOf(pages);
     checkSnapshotLevel(options);
@@ -72,7 +75,7 @@ async function* scan(parts: PagesParts, options: ScanOptions): AsyncGenerator<Sc
       (notice) => pages.tell(notice),
     );
   } finally {
-    signal?.removeEventListener('abort', pages.end);
+    removeAbortListener(signal, pages.end);
     pages.end();
   }
 }

@@ -33,7 +33,7 @@ export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'
 };
 
 /** Takes a client's calls. */
-export type CallSink = Pick<CallScheduler, 'submit' | 'close'>;
+export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'closeWaiting'>;
 
 export type CallLimits = { readonly maxInFlight: number; readonly maxBulkInFlight: number; readonly writer?: number };
 
@@ -55,6 +55,7 @@ export const immediateCalls = (transport: Transport, clock: Clock): CallSink => 
     dispatchTo(transport, call);
   },
   close() {},
+  closeWaiting() {},
 });
 
 export type CoreSettings = {
@@ -82,13 +83,29 @@ function keepResolvers(resolve: typeof resolvers.resolve, reject: typeof resolve
   resolvers.reject = reject;
 }
 
+const isOfLease = (call: Call): boolean => call instanceof KeyCall && call.method.isOfLease;
+
+const closedError = (): RingraftError => new RingraftError('CLOSED', 'the client is closed');
+
 export abstract class CoreClient extends ManyMethods {
   /** @internal */
   protected abstract readonly calls: CallSink;
+  private isClosing = false;
 
   /** @internal */
   constructor(private readonly settings: CoreSettings) {
     super();
+  }
+
+  /** @internal From now on only calls on leases start, which a store needs to clean up before `close`. */
+  beginClose(): void {
+    this.isClosing = true;
+    this.calls.closeWaiting((call) => !isOfLease(call));
+  }
+
+  /** @internal Throws CLOSED after `beginClose`. */
+  protected checkOpen(): void {
+    if (this.isClosing) throw closedError();
   }
 
   protected ask<T>(method: Method<T>, bucket: string, key: Key, value: Key, options: Options): Promise<T> {
@@ -214,6 +231,7 @@ export abstract class CoreClient extends ManyMethods {
     }
     call.signal = options[abortSignal];
     call.traceparent = this.settings.traceparent?.();
-    this.calls.submit(call);
+    if (this.isClosing && !isOfLease(call)) call.fail(closedError());
+    else this.calls.submit(call);
   }
 }

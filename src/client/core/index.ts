@@ -1,5 +1,6 @@
 /** What every client shares: types, methods, option checks, queues, the retry policy and results. */
 export { maxEditItems } from '../../protocol/wire/index.js';
+export { addAbortListener, removeAbortListener } from './abort-listeners.js';
 export {
   checkedPair,
   checkedTimeoutMs,

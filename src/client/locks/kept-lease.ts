@@ -7,8 +7,15 @@
  * 2. A renewal succeeds only if the required keys still exist. So `signal` is aborted within the TTL after one of them is removed.
  * 3. A renewal waits for no other call of its client. It names the lease's revision, so it needs no order.
  */
-import { isRingraftError, messageOf, pauseUnlessAborted, RingraftError, type Timer } from '../../base/index.js';
-import { type Abortable, abortSignal, unordered } from '../core/index.js';
+import {
+  isRingraftError,
+  messageOf,
+  pauseUnlessAborted,
+  RingraftError,
+  randomId,
+  type Timer,
+} from '../../base/index.js';
+import { type Abortable, abortSignal, type PutResult, unordered } from '../core/index.js';
 import { type LeaseParts, linearizable } from './parts.js';
 import type { Wait } from './wait.js';
 
@@ -34,6 +41,20 @@ export async function checkKeys(
     throw new RingraftError('LEASE_OVER', `the key ${key} was ${found === undefined ? 'removed' : 'overwritten'}`);
   };
   await Promise.all(required.map(check));
+}
+
+/**
+ * Undoes a grant with an unknown outcome. A lease of that name may be another client's. Repeating the grant under its
+ * request id returns the revision if it is not, and CONFLICT if it is.
+ */
+async function revokeIfOwn(
+  { keys, bucket }: LeaseParts,
+  name: string,
+  repeatGrant: () => Promise<PutResult>,
+): Promise<void> {
+  // The repetition would take a free name, and make the program's next attempt fail.
+  if ((await keys.lease(bucket, name)) === undefined) return;
+  await keys.revoke(bucket, name, { ifRevision: (await repeatGrant()).revision });
 }
 
 export class KeptLease {
@@ -63,13 +84,26 @@ export class KeptLease {
 
   /** @internal */
   static async grant(parts: LeaseParts, name: string, ttlMs: number): Promise<KeptLease> {
+    if (parts.lifetime?.isClosed === true) throw new RingraftError('CLOSED', 'the client is closed');
     const sentMs = parts.clock.nowMs();
-    const granted = parts.keys.grant(parts.bucket, name, ttlMs).then(async ({ revision }) => {
-      const lease = new KeptLease(parts, name, ttlMs, revision, sentMs);
-      if (parts.lifetime?.isClosed !== true) return lease;
-      await lease.release().catch(() => {});
-      throw new RingraftError('CLOSED', 'the client was closed', { happened: 'unknown' });
-    });
+    const requestId = randomId(parts.random).toString('hex');
+    const grant = () => parts.keys.grant(parts.bucket, name, ttlMs, { requestId });
+    const granted = grant().then(
+      async ({ revision }) => {
+        const lease = new KeptLease(parts, name, ttlMs, revision, sentMs);
+        if (parts.lifetime?.isClosed !== true) return lease;
+        await lease.release().catch(() => {});
+        throw new RingraftError('CLOSED', 'the client was closed', { happened: 'unknown' });
+      },
+      (error: unknown) => {
+        if (isRingraftError(error) && error.happened === 'unknown') {
+          // If this fails, the lease expires.
+          const revoked = revokeIfOwn(parts, name, grant).catch(() => {});
+          parts.lifetime?.keepOpenFor(revoked);
+        }
+        throw error;
+      },
+    );
     parts.lifetime?.keepOpenFor(granted);
     return granted;
   }

@@ -6,7 +6,7 @@ import type { KeyClient, Lifetime } from '../core/index.js';
 export type LockParts = {
   readonly clock: Clock;
   readonly random: Random;
-  readonly keys: Pick<KeyClient, 'grant' | 'renew' | 'revoke' | 'put' | 'delete' | 'exists' | 'scan'>;
+  readonly keys: Pick<KeyClient, 'grant' | 'renew' | 'revoke' | 'lease' | 'put' | 'delete' | 'exists' | 'scan'>;
   /** Absent if the caller itself releases everything before it closes its client. */
   readonly lifetime?: Lifetime | undefined;
   readonly bucket: string;
@@ -14,7 +14,7 @@ export type LockParts = {
   readonly changes: (watched: Watched, signal: AbortSignal) => AsyncIterable<ChangePage>;
 };
 
-export type LeaseParts = Pick<LockParts, 'clock' | 'keys' | 'bucket' | 'lifetime'>;
+export type LeaseParts = Pick<LockParts, 'clock' | 'random' | 'keys' | 'bucket' | 'lifetime'>;
 
 /** Overrides the bucket's defaults: a stale read could give a lock to two clients. */
 export const linearizable = { consistency: 'linearizable', available: false } as const;

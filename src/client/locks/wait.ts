@@ -13,6 +13,7 @@ import {
   RingraftError,
   type Timer,
 } from '../../base/index.js';
+import { addAbortListener, removeAbortListener } from '../core/index.js';
 
 const backoff = new Backoff(100, 1000);
 
@@ -46,7 +47,7 @@ export class Wait {
   ) {
     this.deadlineMs = clock.nowMs() + (waitMs ?? Number.POSITIVE_INFINITY);
     if (callerSignal?.aborted === true) this.giveUp();
-    callerSignal?.addEventListener('abort', this.giveUp);
+    addAbortListener(callerSignal, this.giveUp);
   }
 
   private readonly giveUp = (): void => {
@@ -105,6 +106,6 @@ export class Wait {
 
   end(): void {
     this.timer?.cancel();
-    this.callerSignal?.removeEventListener('abort', this.giveUp);
+    removeAbortListener(this.callerSignal, this.giveUp);
   }
 }

@@ -184,7 +184,11 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     this.scans = new BucketScans({
       backlog,
       ...scanParts,
-      ...{ cluster, timeoutMs, checkOpen, presence, snapshots: this.snapshots },
+      cluster,
+      timeoutMs,
+      presence,
+      snapshots: this.snapshots,
+      checkOpen: () => this.checkOpen(),
       batch: (bucket, operations) => this.batch(bucket, operations),
     });
     const { scans } = this;
@@ -206,7 +210,12 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
       flush: () => pipeline.untilSent().then(() => bus.flush('client')),
       isConnected: () => bus.isConnected('client'),
     };
-    const finds = new BucketFinds({ buckets, scans, checkOpen, get: (...asked) => this.get(...asked) });
+    const finds = new BucketFinds({
+      buckets,
+      scans,
+      checkOpen: () => this.checkOpen(),
+      get: (...asked) => this.get(...asked),
+    });
     ({ find: this.find, findCount: this.findCount, findRank: this.findRank } = finds);
     inbox.handleResults((token, message) => {
       if (token.startsWith(replicaToken)) replicas.onMessage(token, message);
@@ -217,6 +226,12 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     });
   }
 
+  /** @internal */
+  protected override checkOpen(): void {
+    super.checkOpen();
+    this.ending.checkOpen();
+  }
+
   /** Rejects as a whole if the options are for the other kind of bucket. */
   protected override async askMany<T>(
     method: Method<T>,
@@ -224,7 +239,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     keys: ManyKeys,
     options: ReadOptions & WriteOptions,
   ): Promise<Settled<T>[]> {
-    this.ending.checkOpen();
+    this.checkOpen();
     const outcomes = await super.askMany(method, bucket, keys, options);
     if (!outcomes.every(isInvalid)) return outcomes;
     const { merging } = await this.buckets.find(bucket);
@@ -237,7 +252,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     bucket: string,
     operations: readonly BatchOperation[],
   ): Promise<Settled<BatchResult>[]> {
-    this.ending.checkOpen();
+    this.checkOpen();
     const outcomes = await super.askBatch(bucket, operations);
     if (outcomes.every(isInvalid)) await this.buckets.find(bucket);
     return outcomes;
@@ -259,17 +274,17 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   }
 
   async bucketNamed(name: string): Promise<MapBucket> {
-    this.ending.checkOpen();
+    this.checkOpen();
     return this.buckets.find(name);
   }
 
   async map(timeoutMs = this.timeoutMs): Promise<ClusterMapAnswer> {
-    this.ending.checkOpen();
+    this.checkOpen();
     return this.deps.maps.fetch(checkedTimeoutMs(timeoutMs));
   }
 
   protected openAdministration(): Administration {
-    this.ending.checkOpen();
+    this.checkOpen();
     return this.administration;
   }
 

@@ -1,6 +1,6 @@
 /** Cancels calls with an `AbortSignal`. */
 import type { Happened } from '../../base/index.js';
-import { abortedError } from '../core/index.js';
+import { abortedError, addAbortListener, removeAbortListener } from '../core/index.js';
 
 /** `happened` is what the error reports if the call has started and is not yet answered. */
 export function unlessAborted<T>(
@@ -12,10 +12,10 @@ export function unlessAborted<T>(
   if (signal.aborted) return Promise.reject(abortedError(signal, 'no'));
   return new Promise((resolve, reject) => {
     const giveUp = (): void => reject(abortedError(signal, happened));
-    signal.addEventListener('abort', giveUp, { once: true });
+    addAbortListener(signal, giveUp);
     begin()
       .then(resolve, reject)
-      .finally(() => signal.removeEventListener('abort', giveUp));
+      .finally(() => removeAbortListener(signal, giveUp));
   });
 }
 
@@ -39,7 +39,7 @@ export async function* listUnlessAborted<T, Item>(
       if (given.aborted) onAbort();
       else items.next().then(resolve, reject);
     });
-  signal?.addEventListener('abort', abort, { once: true });
+  addAbortListener(signal, abort);
   try {
     for (;;) {
       const next = await (signal === undefined ? items.next() : nextUnlessAborted(signal));
@@ -47,7 +47,7 @@ export async function* listUnlessAborted<T, Item>(
       yield convert(next.value);
     }
   } finally {
-    signal?.removeEventListener('abort', abort);
+    removeAbortListener(signal, abort);
     end();
   }
 }

@@ -26,7 +26,7 @@ import {
   natsLogin,
 } from '../../protocol/transport/index.js';
 import { connectRequests, findCluster, type RequestsOptions, Watcher } from '../api/index.js';
-import { defaultTimeoutMs, type KeyClient, Lifetime, type RingraftClient } from '../core/index.js';
+import { type CoreClient, defaultTimeoutMs, type KeyClient, Lifetime, type RingraftClient } from '../core/index.js';
 import { connectClient } from '../direct/index.js';
 import { duration, millisecondsOf } from './options.js';
 import { Store } from './store.js';
@@ -213,7 +213,7 @@ export async function storeAt(bus: Bus, target: Omit<Target, 'nats' | 'prefix'>)
 async function directClientIfPermitted(
   bus: Bus,
   options: Parameters<typeof connectClient>[1],
-): Promise<RingraftClient | undefined> {
+): Promise<(RingraftClient & CoreClient) | undefined> {
   try {
     return await connectClient(bus, options);
   } catch (error) {
@@ -225,7 +225,7 @@ async function directClientIfPermitted(
 type Connected = {
   readonly lifetime: Lifetime;
   readonly cluster: string;
-  readonly keys: KeyClient;
+  readonly keys: KeyClient & CoreClient;
   readonly client: RingraftClient | undefined;
   readonly timeoutMs: number;
 };
@@ -235,9 +235,12 @@ function storeOf(bus: Bus, connected: Connected, prefix: () => Promise<string>):
   let closing: Promise<void> | undefined;
   const { keys, lifetime } = connected;
   const watcher = new Watcher({ bus, clock: lifetime, random: systemRandom, prefix, keys });
-  const disconnect = async (): Promise<void> => {
+  lifetime.addListener(() => {
     watcher.close();
-    await connected.keys.close();
+    keys.beginClose();
+  });
+  const disconnect = async (): Promise<void> => {
+    await keys.close();
     await bus.close();
   };
   return new Store({

@@ -8,7 +8,7 @@
  */
 import { checkedOptions, mapKey, RingraftError, systemClock } from '../../base/index.js';
 import type { ChangeReader, ReadPage, WatchedChange } from '../api/index.js';
-import { abortedError } from '../core/index.js';
+import { abortedError, addAbortListener, removeAbortListener } from '../core/index.js';
 import type { Codecs } from './codecs.js';
 import { type CallOptions, known, millisecondsOf, type ReplicatingOptions } from './options.js';
 import { eventOf, type GoneEvent, type PutEvent } from './watch.js';
@@ -249,12 +249,12 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
         waiter.settle(new RingraftError('TIMEOUT', `nobody said within ${timeoutMs} ms that the copy is up to date`));
       });
       const abort = (): void => waiter.settle(abortedError(signal as AbortSignal, 'no'));
-      signal?.addEventListener('abort', abort);
+      addAbortListener(signal, abort);
       const waiter: Waiter = {
         confirms: this.reader.confirm(),
         settle: (failure) => {
           timer.cancel();
-          signal?.removeEventListener('abort', abort);
+          removeAbortListener(signal, abort);
           this.waiters.delete(waiter);
           if (failure === undefined) resolve();
           else reject(failure);

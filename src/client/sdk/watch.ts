@@ -8,7 +8,7 @@ import {
   type WatchedChange,
   WatchPosition,
 } from '../api/index.js';
-import { scanFilter } from '../core/index.js';
+import { addAbortListener, removeAbortListener, scanFilter } from '../core/index.js';
 import type { Codecs } from './codecs.js';
 import type { WatchOptions } from './options.js';
 
@@ -106,7 +106,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
     this.signal = signal;
     this.onDecodeError = onDecodeError;
     if (signal?.aborted === true) this.close();
-    else signal?.addEventListener('abort', this.close);
+    else addAbortListener(signal, this.close);
   }
 
   /**
@@ -194,7 +194,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
 
   private readonly close = (): void => {
     this.isOver = true;
-    this.signal?.removeEventListener('abort', this.close);
+    removeAbortListener(this.signal, this.close);
     this.reader.close();
   };
 }

@@ -125,9 +125,14 @@ export class CallScheduler implements CallOwner {
   /** Fails the calls that wait. The transport fails those that it has. */
   close(): void {
     this.isClosed = true;
-    const error = new RingraftError('CLOSED', 'the client was closed');
-    this.failAll([...this.waiting.all, ...this.waitingInBulk.all], () => error);
+    this.closeWaiting(() => true);
     this.timer?.cancel();
+  }
+
+  /** Fails the selected calls with CLOSED, unless they are dispatched. */
+  closeWaiting(isSelected: (call: Call) => boolean): void {
+    const error = new RingraftError('CLOSED', 'the client was closed');
+    this.failAll([...this.waiting.all, ...this.waitingInBulk.all].filter(isSelected), () => error);
   }
 
   private listOf(call: Call): LiveList<Call> {

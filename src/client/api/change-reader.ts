@@ -6,7 +6,7 @@
  * 1. `since` is the token of the last page that was returned. A failed request is retried with it.
  * 2. For each key, no change is returned that is older than one returned before.
  */
-import { mapKey } from '../../base/index.js';
+import { mapKey, resultUnlessAborted } from '../../base/index.js';
 import { abortSignal, type KeyClient } from '../core/index.js';
 import { NodeChoice } from './node-choice.js';
 import type { RequestForms } from './request-forms.js';
@@ -45,6 +45,8 @@ class Poll {
 
 export class ChangeReader {
   private readonly control = new AbortController();
+  /** The subject prefix, once it is discovered. */
+  private root: string | undefined;
   private poll: Poll | undefined;
   /** Aborts `poll`. Successive polls share it, because creating a signal is slow. */
   private pollControl = new AbortController();
@@ -125,7 +127,9 @@ export class ChangeReader {
     const { parts, watched, since } = this;
     const { forms, prefix } = parts;
     return this.asking.untilAnswered(signal, async () => {
-      const root = await prefix();
+      const root = this.root ?? (await resultUnlessAborted(prefix(), signal));
+      if (root === undefined) throw signal.reason;
+      this.root = root;
       const apiCall = () => new WatchCall(root, forms, { ...watched, since, isFresh });
       return this.withValues(await this.choice.ask(apiCall, signal, isFresh ? freshTimeoutMs : undefined));
     });

@@ -61,6 +61,7 @@ export class JetStreamRequests {
     this.inFlight.add(abandonment);
     return gather(this.bus, systemClock, {
       subject: `${this.prefix}.${subject}`,
+      mappedSubject: `$JS.API.${subject}`,
       payload: Buffer.from(JSON.stringify(request) ?? ''),
       timeoutMs,
       signal: abandonment.signal,

@@ -10,6 +10,8 @@ import type { Bus, BusMessage } from './bus.js';
 
 export type BusRequest = {
   readonly subject: string;
+  /** What the server may map the subject to. A denial then names that subject. */
+  readonly mappedSubject?: string;
   readonly payload?: Buffer;
   readonly timeoutMs: number;
   /** The request is sent again at this interval until it ends. */
@@ -70,7 +72,7 @@ export function gather<Response>(bus: Bus, clock: Clock, options: GatherRequest<
       end();
     };
     const onDenial: DenialListener = (error) => {
-      if (error.fields.subject !== subject && error.fields.subject !== replyTo) return;
+      if (![subject, options.mappedSubject, replyTo].includes(String(error.fields.subject))) return;
       if (options.ignoresDenial) end();
       else fail(error);
     };

@@ -191,12 +191,22 @@ test(
     await s.begin();
     const door = doorOf(s, s.client.raw);
     await s.wait(createUniqueIndex(door));
-    const late = holdBack(s, (passage) => stepsIn(passage).some((kind) => kind !== StepKind.Prepare));
-    t.like(await s.wait(ending(() => door.bucket.put('a', { email: 'a' }, { timeout: 100 }))), { happened: 'unknown' });
+    const late = holdBack(
+      s,
+      (passage) =>
+        passage.message.payload.includes('older') || stepsIn(passage).some((kind) => kind !== StepKind.Prepare),
+    );
+    // While an older write to the shard is pending, the client's session cannot refuse the late step.
+    const older = door.bucket.put('{a}older', 1);
+    await s.run(5);
+    t.like(await s.wait(ending(() => door.bucket.put('{a}', { email: 'a' }, { timeout: 100 }))), {
+      happened: 'unknown',
+    });
     await s.run(20);
-    await s.wait(door.bucket.put('a', 'fresh'));
+    await s.wait(door.bucket.put('{a}', 'fresh'));
     await s.wait(late.deliver());
-    t.deepEqual(await s.wait(door.values('a')), ['fresh']);
+    await s.wait(older);
+    t.deepEqual(await s.wait(door.values('{a}')), ['fresh']);
   }),
 );
 

@@ -108,10 +108,11 @@ export class SequenceWindow {
   /** Must be called when the ring ranges of these shards, by default all, have changed. */
   noteNewArcs(changed?: ReadonlySet<ShardId>): void {
     const { old, oldSpan } = this;
-    const shards = [...(changed ?? this.shards.keys())];
-    const windows = shards.flatMap((shard) => this.shards.get(shard) ?? []);
     const earlier = old.span > 0 ? this.oldShards : [];
     this.oldShards = changed && earlier && new Set([...earlier, ...changed]);
+    // `ackedBelow` relies on `old` being older than the windows of all `oldShards`, those of earlier splits too.
+    const shards = [...(this.oldShards ?? this.shards.keys())];
+    const windows = shards.flatMap((shard) => this.shards.get(shard) ?? []);
     const span = windows.reduce((most, window) => Math.max(most, window.span), 0);
     this.oldSpan = span + (old.span > 0 ? oldSpan : 0);
     this.old = new ShardWindow();

@@ -127,6 +127,21 @@ test('retried writes take effect once, and no batch carries a sequence below its
   t.pass();
 });
 
+test('an unsettled write is not acknowledged when another shard splits soon after its own', (t) => {
+  const window = new SequenceWindow();
+  const [first, second] = [shardId(1), shardId(2)];
+  const early = window.take(first);
+  window.noteNewArcs(new Set([first, shardId(3)]));
+  const unsettled = window.take(first);
+  const late = window.take(second);
+  window.noteNewArcs(new Set([second, shardId(4)]));
+  window.settle(first, early);
+  t.is(window.ackedBelow(first), unsettled);
+  window.settle(first, unsettled);
+  window.settle(second, late);
+  t.is(window.ackedBelow(first), window.nextSequence);
+});
+
 test('a write that timed out is never applied after a later write of its shard', async (t) => {
   const { clock, bus, cluster, client } = await startFixture({ shards: 1, nodes: 1, timeoutMs: 300 });
   let stray: (() => void) | undefined;

@@ -52,11 +52,12 @@ async function listed({ ordered }: StreamParts, bucket: OrderedBucket, filter: K
 
 async function trim({ client }: StreamParts, bucket: OrderedBucket, trims: readonly Trim[]): Promise<number> {
   let count = 0;
-  const outcomes = await orderedCallsOf(client).trim(bucket, trims);
-  for (const outcome of outcomes) {
-    if (outcome.ok) count += outcome.result;
-    else if (outcomes.length === 1 || !(outcome.error instanceof RingraftError)) throw outcome.error;
-    else throw new RingraftError(outcome.error.code, outcome.error.message, { happened: 'unknown' });
+  // A node's client starts the timeouts of all its calls at once.
+  for (let at = 0; at < trims.length; at += maxTrimsInFlight) {
+    for (const outcome of await orderedCallsOf(client).trim(bucket, trims.slice(at, at + maxTrimsInFlight))) {
+      if (!outcome.ok) throw trims.length === 1 ? outcome.error : afterEffect(outcome.error);
+      count += outcome.result;
+    }
   }
   return count;
 }

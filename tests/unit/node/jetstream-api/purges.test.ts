@@ -37,6 +37,30 @@ test('a purge fails if the bucket is rolled back while its keys are listed', asy
   await t.throwsAsync(purgeStream(partsOf(2000).parts, 'KV_big', {}), { code: 'BUSY', message: /rolled back/ });
 });
 
+test('a large purge trims in batches that have their own timeouts, and reports a late refusal as unknown', async (t) => {
+  const count = 2049;
+  const versions = Array.from({ length: count }, (_, at) => ({
+    key: Buffer.from(`k${at}`),
+    revision: at + 1,
+    mark: Mark.Plain,
+  }));
+  const read = async () => ({ versions, upTo: count, head: { revision: count } });
+  const sizes: number[] = [];
+  let refusedKey = '';
+  const trim = async (_bucket: unknown, trims: readonly Trim[]) => {
+    sizes.push(trims.length);
+    return trims.map(({ key }) =>
+      key.toString() === refusedKey ? { ok: false, error: new RingraftError('BUSY', 'full') } : { ok: true, result: 1 },
+    );
+  };
+  const client = { bucketNamed: async () => bucket, ordered: { trim } };
+  const parts = { client, ordered: { read } } as unknown as StreamParts;
+  t.deepEqual(await purgeStream(parts, 'KV_big', {}), { success: true, purged: count });
+  t.deepEqual(sizes, [1024, 1024, 1]);
+  refusedKey = `k${count - 1}`;
+  t.like(await t.throwsAsync(purgeStream(parts, 'KV_big', {})), { code: 'BUSY', happened: 'unknown' });
+});
+
 /** A bucket with the keys k1 and k2, one on each page. `late` is written while the first page is on its way. */
 function smallBucket(settings: object = {}) {
   const trimmed: string[] = [];

@@ -7,9 +7,9 @@ const member =
   /^ {2}(?:(?:static|abstract|override|async|readonly|get|set) )*\*?(?:\[Symbol\.(\w+)\]|(\w+))\??(?:[<(:]| =)/gm;
 const parameterProperty = /^ {4}(?:public )?readonly (\w+)\??:/gm;
 
-/** With those of its base classes in the same folder of `src`, or in the client core. */
+/** With those of its base classes in the same folder of `src`, or in the client's routing layer or core. */
 export function membersOf(folder: string, name: string): readonly string[] {
-  const directories = [folder, 'client/core'].map((each) => join(packageRoot(), 'src', each));
+  const directories = [folder, 'client/routing', 'client/core'].map((each) => join(packageRoot(), 'src', each));
   const declaration = new RegExp(`^(?:export )?(?:abstract )?class ${name}\\b(.*)\\n([\\s\\S]*?)^}`, 'm');
   const [, heading = '', body] =
     directories

@@ -55,7 +55,7 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
     ['client/locks', 'Elected', [], `${held} name fencing proclaim`],
     ['client/locks', 'KeptLease', [], `${held} grant grantOwn require checkOnChange name revision ttlMs`],
     [
-      'client/routing',
+      'client/direct',
       'Client',
       client,
       `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany paged ordered stamped snapshots bucketNamed hasSingleServer homeDoor close`,

@@ -102,7 +102,7 @@ export async function openingPage(
   requests: WatchRequests,
   since: string | undefined,
   isUpdatesOnly = false,
-  signal = new AbortController().signal,
+  signal: AbortSignal = new AbortController().signal,
 ): Promise<Page> {
   for (let failures = 0; ; failures++) {
     try {

@@ -63,6 +63,8 @@ export type CoreSettings = {
   readonly traceparent: TraceSource | undefined;
   /** False if callers never modify what they have passed. */
   readonly copiesArguments: boolean;
+  /** Exempts the keys and values of single and bulk calls, which callers leave unchanged until the call has ended. */
+  readonly borrowsBytes?: boolean;
   readonly bulkErrorIn?: BulkErrorIn;
 };
 
@@ -210,7 +212,7 @@ export abstract class CoreClient extends ManyMethods {
     onResult: Settle<T>,
     onError: Settle<Error>,
   ): KeyCall {
-    const bytesOf = this.settings.copiesArguments ? captureBytes : toBytes;
+    const bytesOf = this.settings.copiesArguments && !this.settings.borrowsBytes ? captureBytes : toBytes;
     const keyBytes = bytesOf(key, 'key');
     const argument = value === '' ? emptyBytes : bytesOf(value, method.takes === 'member' ? 'member' : 'value');
     return new KeyCall(method, bucket, keyBytes, argument, options, this.timeoutOf(options), onResult, onError);

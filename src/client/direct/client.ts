@@ -10,8 +10,8 @@ export class Client extends RoutingClient {
   protected readonly calls: CallScheduler;
 
   /** @internal */
-  constructor(deps: RoutingDeps, options: ConnectOptions) {
-    super(deps, options, true);
+  constructor(deps: RoutingDeps, options: ConnectOptions, borrowsBytes: boolean) {
+    super(deps, options, true, borrowsBytes);
     const maxInFlight = options.maxInFlight ?? defaultMaxInFlight;
     this.calls = orderedCalls(this.transport, deps.clock, deps.random, {
       maxInFlight,
@@ -25,7 +25,13 @@ export class Client extends RoutingClient {
  * Connects to one cluster over a bus that has the `client` lane. Rejects with UNREACHABLE, naming the subject, if no
  * node responds within `options.timeoutMs`, or sooner if the subject has no responders. On failure it closes the bus if
  * the client owns it.
+ *
+ * Single and bulk calls do not copy keys and values, so do not modify their bytes until the call has ended.
  */
 export function connectClient(bus: Bus, options: ConnectOptions): Promise<Client> {
-  return connectRouting(bus, options, (deps) => new Client(deps, options));
+  return connectRouting(bus, options, (deps) => new Client(deps, options, true));
 }
+
+/** Like `connectClient`, for a store, whose calls copy all their arguments. */
+export const connectCopyingClient = (bus: Bus, options: ConnectOptions): Promise<Client> =>
+  connectRouting(bus, options, (deps) => new Client(deps, options, false));

@@ -1,2 +1,2 @@
 /** The client of programs that may reach the nodes' internal subjects. */
-export { connectClient } from './client.js';
+export { connectClient, connectCopyingClient } from './client.js';

@@ -104,10 +104,10 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   private readonly ending: Shutdown;
 
   /** @internal */
-  constructor(deps: RoutingDeps, options: ConnectOptions, copiesArguments: boolean) {
+  constructor(deps: RoutingDeps, options: ConnectOptions, copiesArguments: boolean, borrowsBytes = false) {
     const { cluster, door, node, traceparent } = options;
     const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
-    super({ timeoutMs, traceparent, copiesArguments, bulkErrorIn: lookupErrorIn });
+    super({ timeoutMs, traceparent, copiesArguments, borrowsBytes, bulkErrorIn: lookupErrorIn });
     const { bus, inbox, maps, routes, clock, random } = deps;
     this.deps = deps;
     this.timeoutMs = timeoutMs;

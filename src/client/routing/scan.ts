@@ -1,3 +1,8 @@
+/**
+ * A scan over many shards: it reads pages from as few nodes as cover all shards and merges them by key. A node has one
+ * ordered index over all its replicas. If each node were asked only for the shards it leads, each would walk all keys
+ * of the range to return its share.
+ */
 import { ConsistencyLevel, type ScanPair } from '../../protocol/wire/index.js';
 import type { ScanBounds } from '../core/index.js';
 import type { NodeShards } from './routing-table.js';

@@ -27,7 +27,7 @@ import {
 } from '../../protocol/transport/index.js';
 import { connectRequests, findCluster, type RequestsOptions, Watcher } from '../api/index.js';
 import { type CoreClient, defaultTimeoutMs, type KeyClient, Lifetime, type RingraftClient } from '../core/index.js';
-import { connectClient } from '../direct/index.js';
+import { connectCopyingClient } from '../direct/index.js';
 import { duration, millisecondsOf } from './options.js';
 import { Store } from './store.js';
 import { serversOfUrls, splitUrls } from './urls.js';
@@ -212,10 +212,10 @@ export async function storeAt(bus: Bus, target: Omit<Target, 'nats' | 'prefix'>)
 /** Returns undefined if NATS does not let this user reach nodes directly. */
 async function directClientIfPermitted(
   bus: Bus,
-  options: Parameters<typeof connectClient>[1],
+  options: Parameters<typeof connectCopyingClient>[1],
 ): Promise<(RingraftClient & CoreClient) | undefined> {
   try {
-    return await connectClient(bus, options);
+    return await connectCopyingClient(bus, options);
   } catch (error) {
     if (isRingraftError(error, 'DENIED')) return undefined;
     throw error;

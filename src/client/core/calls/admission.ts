@@ -95,6 +95,10 @@ export class Admission {
     return this.pools.reduce((sum, pool) => sum + pool.inFlight, 0);
   }
 
+  get hasTurns(): boolean {
+    return this.urgent.pool.lanes.length + this.small.pool.lanes.length + this.large.pool.lanes.length > 0;
+  }
+
   /** `isAwaited`: a single call waits for this turn, so it must not wait for the rest of its bulk group. */
   laneOf(turn: Turn, isAwaited: boolean): Lane {
     if (Array.isArray(turn) ? turn.some((call) => call.isUrgent) : turn.isUrgent) return this.urgent;

@@ -28,7 +28,7 @@ class KeyQueue {
 
   constructor(
     readonly bucket: string,
-    readonly key: Buffer,
+    public key: Buffer,
     readonly hash: number,
   ) {}
 
@@ -65,6 +65,10 @@ export class KeyQueues {
     private readonly onTurn: (turn: Turn, isAwaited: boolean) => void,
   ) {
     this.table = new KeyTable(seed);
+  }
+
+  get needsAdvance(): boolean {
+    return this.changed.length > 0;
   }
 
   /** The number of keys with calls. */
@@ -124,6 +128,10 @@ export class KeyQueues {
     if (queue === undefined) {
       queue = new KeyQueue(bucket, key, hash);
       this.table.add(queue);
+    } else if (queue.waiting === undefined) {
+      // The queue may outlive its first call, whose key may be borrowed from the caller.
+      queue.key = Buffer.from(key);
+      queue.waiting = new Fifo();
     }
     return queue;
   }

@@ -145,15 +145,18 @@ export class CallScheduler implements CallOwner {
     else this.admission.enqueue(lane, turn);
   }
 
+  private get isIdle(): boolean {
+    return this.waiting.size + this.waitingInBulk.size === 0 && this.staleReads.isEmpty;
+  }
+
   /** Dispatches all that may be dispatched. */
   private run(): void {
-    if (this.isBusy) return;
+    if (this.isBusy || (this.isIdle && !this.keys.needsAdvance && !this.admission.hasTurns)) return;
     this.isBusy = true;
     do this.keys.advance();
     while (this.admission.admitNext(this.admit));
     this.isBusy = false;
-    if (this.timer !== undefined || this.isClosed) return;
-    if (this.waiting.size + this.waitingInBulk.size === 0 && this.staleReads.isEmpty) return;
+    if (this.timer !== undefined || this.isClosed || this.isIdle) return;
     this.timer = this.deps.clock.after(waitingSweepIntervalMs, this.sweep);
   }
 

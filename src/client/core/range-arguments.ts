@@ -5,8 +5,13 @@ import { type Abortable, abortSignal } from './core-client.js';
 import { type ScanHooks, timeLeft } from './scan-hooks.js';
 
 /** Throws BAD_REQUEST. */
-export function captureRange<Options extends object>(options: Options, known: KnownOptions): Options {
-  const own: Options & { readonly filter?: unknown } = captureFields(checkedOptions(options, known));
+export function captureRange<Options extends object>(
+  options: Options,
+  known: KnownOptions,
+  copiesBytes = true,
+): Options {
+  const checked = checkedOptions(options, known);
+  const own: Options & { readonly filter?: unknown } = copiesBytes ? captureFields(checked) : { ...checked };
   return Array.isArray(own.filter) ? { ...own, filter: [...own.filter] } : own;
 }
 

@@ -26,7 +26,7 @@ export class Client extends RoutingClient {
  * node responds within `options.timeoutMs`, or sooner if the subject has no responders. On failure it closes the bus if
  * the client owns it.
  *
- * Single and bulk calls do not copy keys and values, so do not modify their bytes until the call has ended.
+ * The client does not copy keys, values or the bounds of a scan, so do not modify their bytes until the call has ended.
  */
 export function connectClient(bus: Bus, options: ConnectOptions): Promise<Client> {
   return connectRouting(bus, options, (deps) => new Client(deps, options, true));

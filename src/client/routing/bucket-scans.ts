@@ -64,6 +64,7 @@ export type BucketScansParts = {
   readonly random: Random;
   readonly inbox: Inbox;
   readonly backlog: LinkBacklog;
+  readonly copiesBytes: boolean;
   readonly routes: RoutingTable;
   readonly presence: Presence;
   readonly buckets: BucketNames;
@@ -89,7 +90,7 @@ export class BucketScans {
   constructor(private readonly parts: BucketScansParts) {}
 
   scan(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
-    return eagerly(() => this.items(bucket, captureRange(options, scanOptions)));
+    return eagerly(() => this.items(bucket, captureRange(options, scanOptions, this.parts.copiesBytes)));
   }
 
   private async *items(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {

@@ -182,6 +182,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const scanParts = { ...deps, levels, buckets: this.buckets, onMapDoubted: () => this.doubtMap() };
     this.snapshots = new Snapshots({ ...scanParts, ask: (...all) => this.administration.scanSnapshot(...all) });
     this.scans = new BucketScans({
+      copiesBytes: copiesArguments && !borrowsBytes,
       backlog,
       ...scanParts,
       cluster,

@@ -7,7 +7,7 @@ import { RingraftError } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import { abortSignal, type WriteOptions } from '../../src/client/core/index.js';
 import type { Bus } from '../../src/protocol/transport/index.js';
-import { keyBatchHeader } from '../../src/protocol/wire/index.js';
+import { contentTypeHeader, encodePublicAnswer, keyBatchHeader } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
 const small = { shards: 1, seeds: [1] };
@@ -33,6 +33,7 @@ function connect(s: ClusterScenario, fate: (subject: string, isKeyBatch: boolean
   const bus: Bus = s.cluster.network.connect('c2', life);
   const publish = bus.publish.bind(bus);
   const held: (() => void)[] = [];
+  const heldReplies: string[] = [];
   const link = { fate, delivered: [] as string[], deny: (_subject: string) => {}, reconnect: () => {} };
   bus.onError = (listener) => {
     link.deny = (subject) => listener('client', new RingraftError('DENIED', subject, { fields: { subject } }));
@@ -45,6 +46,7 @@ function connect(s: ClusterScenario, fate: (subject: string, isKeyBatch: boolean
     const send = (more = {}): void => publish(lane, subject, payload, { ...options, ...more });
     const chosen = subject.startsWith('kv.') ? link.fate(subject, mark !== undefined) : undefined;
     if (chosen === 'delivered') link.delivered.push(subject);
+    if (chosen === 'held') heldReplies.push(options?.replyTo as string);
     if (chosen === 'denied') life.clock.after(1, () => link.deny(subject));
     else if (chosen === 'held') held.push(send);
     else if (chosen === 'unanswered') send({ replyTo: bus.newInbox() });
@@ -59,6 +61,11 @@ function connect(s: ClusterScenario, fate: (subject: string, isKeyBatch: boolean
     put: (value: string, options?: WriteOptions) => outcome(client.put(bucket, 'k', value, options)),
     append: (value: string, options?: WriteOptions) => outcome(client.append(bucket, 'k', value, options)),
     all: (calls: Promise<unknown>[]) => s.wait(Promise.all(calls)),
+    answerFirstHeld(results: object[]) {
+      const headers = { [contentTypeHeader]: 'application/protobuf' };
+      const payload = encodePublicAnswer('KvBatchAnswer', { results });
+      s.cluster.network.connect('c3', life).publish('client', heldReplies[0] as string, payload, { headers });
+    },
     async deliverHeld() {
       for (const send of held.splice(0)) send();
       await s.run(500);
@@ -147,6 +154,45 @@ test(
       await deliverHeld();
       t.is(await s.wait(get()), last);
     }
+  }),
+);
+
+test(
+  'a few reads among writes with request ids survive a lost message',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    for (const fate of ['held', 'unanswered'] as const) {
+      let batches = 0;
+      const { get, put, append, all, deliverHeld } = connect(s, (_, isKeyBatch) =>
+        isKeyBatch && batches++ === 0 ? fate : 'delivered',
+      );
+      const once = (value: string) => append(value, { requestId: fate + value });
+      const calls = [put('a'), get(), once('b'), get(), once('c'), get()];
+      t.deepEqual(await all(calls), ['ok', 'a', 'ok', 'ab', 'ok', 'abc']);
+      await deliverHeld();
+      t.is(await s.wait(get()), 'abc');
+    }
+  }),
+);
+
+test(
+  'a resent write is not acknowledged once a later read has missed it',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const { link, get, put, all, answerFirstHeld, deliverHeld } = connect(s, (_, isKeyBatch) =>
+      isKeyBatch ? 'held' : 'delivered',
+    );
+    const calls = [put('a'), put('b', { requestId: 'b' }), get()];
+    await s.run(200);
+    link.reconnect();
+    await s.run(100);
+    answerFirstHeld([
+      { error: { code: 'DISK_FULL', message: 'full', happened: 'no' } },
+      { revision: 1, value: Buffer.from('a') },
+    ]);
+    await s.run(20);
+    await deliverHeld();
+    t.deepEqual(await all(calls), ['ok', 'BUSY unknown', 'a']);
   }),
 );
 

@@ -23,6 +23,8 @@ import { senseless } from './responses.js';
 export const unsupportedMs = 10_000;
 /** Where order is not promised, the rest of a burst is sent at once after this many round trips, or it would time out. */
 export const maxBestEffortSteps = 16;
+/** The round trips that a batch may spend on keeping all its calls repeatable. */
+const maxExtraSteps = 4;
 const keyBatchHeaders = { ...protobufHeaders, [keyBatchHeader]: 'true' };
 
 type Requests = readonly PendingKeyRequest[];
@@ -36,6 +38,16 @@ function leading(requests: Requests, matches: (pending: PendingKeyRequest) => bo
 const isWrite = ({ apiCall }: PendingKeyRequest): boolean => apiCall.isWrite;
 export const isAbandoned = ({ isDecided, happened, call }: PendingRequest): boolean =>
   isDecided ? call?.mayRecur === true : happened === 'unknown';
+
+/**
+ * A read cannot be repeated if it shares a message with a later write. If nothing else prevents a retry, and it costs few
+ * round trips, the message ends before that write.
+ */
+function keepingRepeatable(due: Requests): Requests {
+  if (!due.every(({ isRepeatable }) => isRepeatable)) return due;
+  const ends = due.flatMap((pending, at) => (isWrite(pending) && due[at - 1]?.apiCall.isWrite === false ? [at] : []));
+  return ends.length > maxExtraSteps ? due : due.slice(0, ends[0]);
+}
 
 export class KeyBatch implements Carrier, AttemptHandler {
   /** The position of the first request that is not settled. */
@@ -79,7 +91,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
       pending.isRepeatable = pending.apiCall.isRepeatable;
       pending.call.needsFence ||= this.needsFence && isWrite(pending);
     }
-    const step = isSupported ? this.longestStep(due) : this.plainStep(due);
+    const step = isSupported ? this.longestStep(keepingRepeatable(due)) : this.plainStep(due);
     const reads = leading(due, (pending) => !isWrite(pending));
     let alone = reads.length > 0 ? reads : due.slice(0, 1);
     if ((!isSupported || this.place.isLeaderless) && ++this.bestEffortSteps > maxBestEffortSteps) {
@@ -100,7 +112,9 @@ export class KeyBatch implements Carrier, AttemptHandler {
       const isOvertaken = isWrite(pending)
         ? isLaterDecided || (isLaterWritten && pending.happened === 'no')
         : isLaterWritten;
-      if (isOvertaken && !pending.isSettled && pending.state !== RequestState.Sent) {
+      // A write that is still in flight after a later call has ended was resent, and refused in its earlier attempt.
+      const mayBeAnswered = pending.state === RequestState.Sent && !(isWrite(pending) && isLaterDecided);
+      if (isOvertaken && !pending.isSettled && !mayBeAnswered) {
         const message = 'the call got no result, and cannot be repeated after a later call on its key';
         this.deps.exchange.fail(pending, pending.refusal ?? new RingraftError('BUSY', message));
       }
@@ -193,6 +207,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
       results.forEach((result, at) => void takeResult(exchange, attempt, at, result));
       // The node has not executed the operations whose results might not have fitted.
       for (const pending of attempt.awaiting) exchange.redirect(pending);
+      this.failOvertaken();
       return false;
     }
     const why = `${results.length} results for ${requests.length} operations`;

@@ -27,10 +27,7 @@ export type Abortable = { readonly [abortSignal]?: AbortSignal | undefined };
 
 /** The internal option with which a node passes on the order that an application's client has given a call. */
 export const callOrder = Symbol('callOrder');
-export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'>> & {
-  /** For a read in a key's batch, which must get its first result again if the batch is resent to another node. */
-  readonly requestId?: string | undefined;
-};
+export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'>>;
 
 /** Takes a client's calls. */
 export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'closeWaiting'>;

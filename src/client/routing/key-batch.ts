@@ -15,7 +15,7 @@ import {
   type OperationResult,
   OrderRefusal,
 } from '../../protocol/wire/index.js';
-import { type CallOrder, callOrder, identityOf, isGone, type KeyCall } from '../core/index.js';
+import { isGone, type KeyCall } from '../core/index.js';
 import type { CallOrdering } from './call-order.js';
 import { type KeyRouter, replicaOptionsOf } from './key-router.js';
 import type { MapWaits } from './map-waits.js';
@@ -114,8 +114,6 @@ function turnIntoLoggedRead(operation: Operation, call: KeyCall, bucket: MapBuck
   const replicaOptions = replicaOptionsOf(call, bucket);
   if (replicaOptions !== undefined) checkReplicaOptions(operation, replicaOptions);
   operation.kind = operation.kind === OperationKind.Get ? OperationKind.LoggedGet : OperationKind.LoggedExists;
-  const requestId = (call.options as { readonly [callOrder]?: CallOrder })[callOrder]?.requestId;
-  if (requestId !== undefined) Object.assign(operation, identityOf(requestId));
 }
 
 export class KeyBatch {

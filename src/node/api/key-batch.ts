@@ -76,14 +76,8 @@ async function run(serving: Serving, verb: string, bucket: string, items: Items)
   if (isLeaderless && verb === 'txn') throw badRequest(`bucket ${bucket} is leaderless, and has no transactions`);
   const valid = items.filter(isItem);
   const readers = valid.filter(returnsValue);
-  const isSafe =
-    readers.length <= maxUnmeasuredReads &&
-    !valid
-      .slice(
-        0,
-        valid.findLastIndex(({ operation }) => !operation.isRead),
-      )
-      .some(returnsValue);
+  const afterWrites = valid.findLastIndex(({ operation }) => !operation.isRead) + 1;
+  const isSafe = readers.length <= maxUnmeasuredReads && !valid.slice(0, afterWrites).some(returnsValue);
   const valueBytes = isSafe
     ? 0
     : await measure(serving, bucket, (readers[0] as Item).asked.key as Buffer, isLeaderless);

@@ -68,6 +68,14 @@ test('a key’s batch stops after an operation that has expired in the queue', a
   t.deepEqual(cluster.applied, []);
 });
 
+test('a key’s batch stops after a getdel that the client may have to repeat for lack of space', async (t) => {
+  const { ask, bus, client, clock } = await startServiceFixture();
+  await clock.until(client.put('default', 'k', Buffer.alloc(bus.maxPayloadBytes / 2)));
+  const body = encodePublicRequest('KvKeyBatchRequest', { ops: [{ op: 'getdel', key }, get] });
+  const { message } = await ask('kv.batch.default', body, { [keyBatchHeader]: 'true' });
+  t.is(decodePublicAnswer('KvBatchAnswer', message.payload).results?.length, 1);
+});
+
 test('a write with a request id that was refused for now is fenced before the next, since it may have a copy', async (t) => {
   const { ask, client, clock, cluster } = await startServiceFixture();
   cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('callOrder') };

@@ -43,6 +43,7 @@ export class LibraryConnection implements Connection {
     private readonly createHeaders: CreateHeaders,
     private readonly socket?: Pick<Socket, 'bytesRead'>,
     readonly isEncrypted = false,
+    private readonly isShared = true,
   ) {
     this.info = client.info;
     this.closed = new Promise((resolve) => {
@@ -167,8 +168,9 @@ export class LibraryConnection implements Connection {
   private onDenial({ operation, subject, queue }: Violation): void {
     if (operation === 'publish') {
       const subjects = [...this.pingedSubjects, this.newSubjects].find((each) => each.includes(subject));
-      if (subjects === undefined) return;
-      subjects.splice(subjects.indexOf(subject), 1);
+      // If nothing else publishes on the connection, an unknown subject is the server's mapping of one of ours.
+      if (subjects === undefined && this.isShared) return;
+      subjects?.splice(subjects.indexOf(subject), 1);
       this.events?.onViolation({ operation, subject });
       return;
     }

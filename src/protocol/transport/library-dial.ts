@@ -65,7 +65,7 @@ class LibraryAttempt implements DialProgress {
     end.addEventListener('abort', () => this.socket?.destroy());
     try {
       const client = await (options.tls?.handshakeFirst === true ? this.connectTlsFirst() : this.connect());
-      const connection = new LibraryConnection(client, this.nats.headers, this.socket, this.isEncrypted);
+      const connection = new LibraryConnection(client, this.nats.headers, this.socket, this.isEncrypted, false);
       void connection.closed.then(() => client.close());
       if (settings.accepts?.(connection.info as ServerInfo) !== false) return connection;
       connection.destroy();

@@ -89,6 +89,42 @@ testVersions('options that contradict the connection are refused by name', async
   await (await connect({ connection, timeout, inboxPrefix: 'app', user: undefined })).close();
 });
 
+testVersions('a cluster name with white space is refused, and the connection survives', async (t, version) => {
+  const connection = await open(t, version);
+  for (const name of ['my cluster', 'test\n']) {
+    await t.throwsAsync(connect({ connection, cluster: name, timeout: 500 }), { code: 'BAD_REQUEST' });
+  }
+  t.is(connection.stats().outMsgs, 0);
+});
+
+testVersions('a traceparent that cannot be a header is ignored with either login', async (t, version) => {
+  for (const user of ['admin', 'app']) {
+    let value: unknown;
+    const store = await connect({
+      connection: await open(t, version, user),
+      timeout,
+      traceparent: () => value as never,
+    });
+    for (value of [null, 'a\r\nb', 'x'.repeat(10_000)]) await t.notThrowsAsync(store.bucket('default').put('key', 'v'));
+  }
+});
+
+test.serial('closing the connection during connect leaves no timer', async (t) => {
+  const server = await startNatsServer();
+  t.teardown(() => server.stop());
+  const program = `import { connect as connectToNats } from '${import.meta.resolve('nats')}';
+    import { connect } from '${new URL('../../lib/index.js', import.meta.url)}';
+    for (const cluster of [undefined, 'test']) {
+      const connection = await connectToNats({ servers: '${server.url}' });
+      connection.subscribe('>', { callback: () => connection.close() });
+      const { code } = await connect({ connection, cluster, timeout: ${timeout} }).catch((error) => error);
+      console.log(code, process.getActiveResourcesInfo().filter((kind) => kind === 'Timeout').length);
+    }
+    process.exit();`;
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program]);
+  t.is(stdout, 'CLOSED 0\nCLOSED 0\n');
+});
+
 testVersions('a connection that is reconnecting is awaited, and delays no close', async (t, { connectLibrary }) => {
   const server = await startNatsServer();
   t.teardown(() => server.stop());

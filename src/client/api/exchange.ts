@@ -364,6 +364,9 @@ const isParkedWrite = ({ apiCall, state }: PendingRequest): boolean =>
 
 const isOrderedWrite = ({ apiCall, call }: PendingRequest): boolean => apiCall.isWrite && Boolean(call?.writer);
 
+/** Programs pass on what their own callers sent, or null. As in the direct client, that must not fail a call. */
+const isSendableTrace = (value: unknown): value is string => typeof value === 'string' && /^[ -~]{1,512}$/.test(value);
+
 /** Adds the headers for the order of the calls and for their trace. */
 function withContext(message: Outgoing, requests: readonly PendingRequest[]): Outgoing {
   const traceparent = requests[0]?.traceparent;
@@ -371,6 +374,6 @@ function withContext(message: Outgoing, requests: readonly PendingRequest[]): Ou
   if (!hasOrder && traceparent === undefined) return message;
   const headers = { ...message.headers };
   if (hasOrder) headers[orderHeader] ??= orderText(requests.map(({ call }) => call as Call));
-  if (traceparent !== undefined) headers.traceparent = traceparent;
+  if (isSendableTrace(traceparent)) headers.traceparent = traceparent;
   return { subject: message.subject, payload: message.payload, headers };
 }

@@ -200,8 +200,14 @@ const sharedConnectOptions = knownOptions({ ...kindsOfAll(natsOptionNames, unuse
 export function wrongConnectOption(options: object): RingraftError | undefined {
   const isShared = object.accepts(options) && 'servers' in options;
   const wrong = wrongOption(options, isShared ? sharedConnectOptions : connectOptions);
-  if (wrong !== undefined || (options as { readonly cluster?: string }).cluster !== undefined) return wrong;
-  return new RingraftError('BAD_REQUEST', 'the option cluster is missing');
+  if (wrong !== undefined) return wrong;
+  const { cluster } = options as { readonly cluster?: string };
+  if (cluster === undefined) return new RingraftError('BAD_REQUEST', 'the option cluster is missing');
+  // The name is part of subjects, and NATS closes a connection that sends one with white space.
+  if (!/\s/.test(cluster)) return undefined;
+  return new RingraftError('BAD_REQUEST', 'the option cluster must have no white space', {
+    fields: { option: 'cluster' },
+  });
 }
 
 /** Validates a timeout that is a positional argument. A caller could easily pass an options object by mistake. */

@@ -2,7 +2,7 @@
 import { systemClock, systemRandom } from '../../base/index.js';
 import { initHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
-import { Inbox } from '../../protocol/transport/index.js';
+import { Inbox, rejectWhenClosed } from '../../protocol/transport/index.js';
 import { type ClusterMapAnswer, clusterIdHeader } from '../../protocol/wire/index.js';
 import type { ConnectOptions } from '../core/index.js';
 import { ClosableClock, defaultTimeoutMs, wrongConnectOption } from '../core/index.js';
@@ -26,6 +26,7 @@ export async function connectRouting<Client>(
     throw wrong;
   }
   const clock = new ClosableClock(options.clock ?? systemClock);
+  const closed = rejectWhenClosed(bus);
   await initHash();
   const inbox = new Inbox(bus, clock);
   let onAnswer: (answer: ClusterMapAnswer) => void = () => {};
@@ -53,7 +54,7 @@ export async function connectRouting<Client>(
     return { [clusterIdHeader]: id };
   };
   try {
-    const answer = await maps.fetch(options.timeoutMs ?? defaultTimeoutMs);
+    const answer = await Promise.race([maps.fetch(options.timeoutMs ?? defaultTimeoutMs), closed]);
     const routes = new RoutingTable(
       answer,
       (token) => inbox.subjectOf(token),

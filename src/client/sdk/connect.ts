@@ -24,6 +24,7 @@ import {
   type NatsClient,
   type NatsOptions,
   natsLogin,
+  rejectWhenClosed,
 } from '../../protocol/transport/index.js';
 import { connectRequests, findCluster, type RequestsOptions, Watcher } from '../api/index.js';
 import { type CoreClient, defaultTimeoutMs, type KeyClient, Lifetime, type RingraftClient } from '../core/index.js';
@@ -115,16 +116,14 @@ async function connectOver(connection: NatsClient, options: StoreOptions): Promi
   const timeoutMs = millisecondsOf(timeout);
   const asked = { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) };
   const bus = await borrowConnection(connection, timeoutMs, inboxPrefix);
-  const closed = new Promise<RingraftError>((resolve) => {
-    bus.onError((_, error) => error.code === 'CLOSED' && resolve(error));
-  });
-  const opening = storeAt(bus, { cluster, timeoutMs, asked });
-  // A failure to open is reported below.
-  closed.then(async () => (await opening).close()).catch(() => {});
+  const closed = rejectWhenClosed(bus);
+  const lifetime = new Lifetime(systemClock);
   try {
-    return await Promise.race([opening, closed.then((error) => Promise.reject(error))]);
+    const store = await Promise.race([storeAt(bus, { cluster, timeoutMs, asked }, lifetime), closed]);
+    void closed.catch(() => store.close());
+    return store;
   } catch (error) {
-    await bus.close();
+    await lifetime.end(() => bus.close());
     throw inboxPrefix === undefined ? withInboxHint(error) : error;
   }
 }
@@ -194,14 +193,17 @@ async function readConfig(file: string): Promise<ClusterConfig> {
   return loadConfig(file);
 }
 
-export async function storeAt(bus: Bus, target: Omit<Target, 'nats' | 'prefix'>): Promise<Store> {
+export async function storeAt(
+  bus: Bus,
+  target: Omit<Target, 'nats' | 'prefix'>,
+  lifetime = new Lifetime(systemClock),
+): Promise<Store> {
   const { timeoutMs } = target;
-  const lifetime = new Lifetime(systemClock);
   const asked = { ...target.asked, clock: lifetime };
-  const found = target.cluster === undefined ? await findCluster(bus, systemClock, timeoutMs, undefined) : undefined;
+  const discover = () => findCluster(bus, lifetime, timeoutMs, target.cluster, () => lifetime.isClosed);
+  const found = target.cluster === undefined ? await discover() : undefined;
   const cluster = target.cluster ?? (found?.cluster as string);
-  const find = async (): Promise<string> =>
-    (found ?? (await findCluster(bus, lifetime, timeoutMs, cluster, () => lifetime.isClosed))).prefix;
+  const find = async (): Promise<string> => (found ?? (await discover())).prefix;
   const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...asked });
   if (client !== undefined) return storeOf(bus, { cluster, keys: client, client, timeoutMs, lifetime }, find);
   const prefix = await find();

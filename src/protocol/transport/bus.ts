@@ -134,3 +134,12 @@ export type Bus = {
   /** Sends what is pending, then closes every lane. Idempotent. */
   close(): Promise<void>;
 };
+
+/** Rejects with CLOSED when the program closes the connection that the bus has borrowed. It need not be handled. */
+export function rejectWhenClosed(bus: Bus): Promise<never> {
+  const closed = new Promise<never>((_, reject) =>
+    bus.onError((_lane, error) => error.code === 'CLOSED' && reject(error)),
+  );
+  closed.catch(() => {});
+  return closed;
+}

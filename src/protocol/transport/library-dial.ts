@@ -14,8 +14,10 @@ import {
   DialTimeout,
   explain,
   malformedLogin,
+  nobodyAnswers,
   otherServer,
   type Refusal,
+  unreachable,
   untrusted,
   withoutTls,
   withRejection,
@@ -84,8 +86,14 @@ class LibraryAttempt implements DialProgress {
       if (this.socket === undefined) this.observe((message as { readonly socket: Socket }).socket);
     };
     subscribe(socketChannel, onSocket);
-    process.nextTick(() => unsubscribe(socketChannel, onSocket));
-    return this.nats.connect(this.connectOptions());
+    const stop = (): boolean => unsubscribe(socketChannel, onSocket);
+    process.nextTick(stop);
+    try {
+      return await this.nats.connect(this.connectOptions());
+    } finally {
+      // A failure without a socket reaches the program within this turn, and the next socket would be the program's.
+      stop();
+    }
   }
 
   /** The package passes its TLS options on to Node.js, which accepts a socket among them. */
@@ -180,15 +188,22 @@ class LibraryAttempt implements DialProgress {
   }
 }
 
+async function openWithoutPackage(target: DialTarget): Promise<Attempt<Connection>> {
+  const { openWire } = await import('./wire-dial.js');
+  return target.end.aborted
+    ? unreachable(nobodyAnswers)
+    : openWire(target, target.options.tls?.handshakeFirst === true);
+}
+
 async function open(nats: NatsPackage, target: DialTarget): Promise<Attempt<Connection>> {
+  // The package parses the address as a URL, which cannot have an IPv6 zone.
+  if (target.address.includes('%')) return openWithoutPackage(target);
   const first = new LibraryAttempt(nats, target, target.wantsTls);
   const outcome = await first.run();
   if (isConnection(outcome)) return outcome;
   // The package takes TLS options only together with the requirement of TLS.
   if (first.lacksTlsOptions) return new LibraryAttempt(nats, target, true).run();
-  if (!first.isBehindTlsProxy) return outcome;
-  const { openWire } = await import('./wire-dial.js');
-  return target.end.aborted ? outcome : openWire(target, true);
+  return first.isBehindTlsProxy ? openWithoutPackage(target) : outcome;
 }
 
 export const dialLibrary: Dial<Connection> = async (server, options, settings) => {

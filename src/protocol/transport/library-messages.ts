@@ -6,8 +6,6 @@ import type { headers as createHeaders, Msg, MsgHdrs } from './nats-package.js';
 
 export type CreateHeaders = typeof createHeaders;
 
-/** The colon, the space and the line end. */
-const separatorBytes = 4;
 const noRespondersCode = 503;
 
 /** Returns undefined if there is neither a status nor a header. */
@@ -20,16 +18,17 @@ export function libraryHeadersOf({ headers, status }: PublishOptions, create: Cr
   return result;
 }
 
-/** Of a repeated name, the first value counts. Throws if the headers are too large. */
+/** Of a repeated name, the first value counts. */
 function busHeadersOf(decoded: MsgHdrs): BusHeaders {
   const headers: Record<string, string> = {};
-  let bytes = 0;
-  for (const [name, values] of decoded) {
-    headers[name] = values[0] as string;
-    for (const value of values) bytes += name.length + value.length + separatorBytes;
-  }
-  if (bytes > maxHeaderBytes) throw new RangeError('the headers are too large');
+  for (const [name, values] of decoded) headers[name] = values[0] as string;
   return headers;
+}
+
+/** Decoding takes quadratic time in the number of names. Both versions have `size`, but not in their types. */
+function hasOversizedHeaders(message: Msg & { size?(): number }, payloadBytes: number): boolean {
+  const excess = (message.size?.() ?? 0) - payloadBytes - maxHeaderBytes;
+  return excess > 0 && excess > Buffer.byteLength(message.subject + (message.reply ?? ''));
 }
 
 export function busMessageOf(message: Msg): BusMessage {
@@ -37,6 +36,7 @@ export function busMessageOf(message: Msg): BusMessage {
   const payload = Buffer.isBuffer(data) ? data : Buffer.from(data.buffer, data.byteOffset, data.length);
   const replyTo = reply ? answerable(reply) : undefined;
   try {
+    if (hasOversizedHeaders(message, payload.length)) throw new RangeError('the headers are too large');
     // The getter throws if a name or a value is malformed.
     const decoded = message.headers;
     const noResponders = decoded?.code === noRespondersCode && payload.length === 0;

@@ -107,7 +107,13 @@ export abstract class CoreClient extends ManyMethods {
     if (this.isClosing) throw closedError();
   }
 
-  protected ask<T>(method: Method<T>, bucket: string, key: Key, value: Key, options: Options): Promise<T> {
+  protected ask<T>(
+    method: Method<T>,
+    bucket: string,
+    key: Key,
+    value: Key,
+    options: ReadOptions & WriteOptions,
+  ): Promise<T> {
     const promise = new Promise<T>(keepResolvers);
     const { resolve, reject } = resolvers;
     keepResolvers(ignore, ignore);
@@ -120,7 +126,12 @@ export abstract class CoreClient extends ManyMethods {
     return promise;
   }
 
-  protected askMany<T>(method: Method<T>, bucket: string, keys: ManyKeys, options: Options): Promise<Settled<T>[]> {
+  protected askMany<T>(
+    method: Method<T>,
+    bucket: string,
+    keys: ManyKeys,
+    options: ReadOptions & WriteOptions,
+  ): Promise<Settled<T>[]> {
     const own = this.ownOptions(method, options);
     return this.bulk(keys.count, (at, { onResult, onError }) =>
       this.callOf(method, bucket, keys.keyAt(at), keys.valueAt(at), own, onResult, onError),

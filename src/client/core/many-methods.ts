@@ -4,6 +4,7 @@ import { checkedMany, checkedPair, checkList, deleteOptions, noOptions, readOpti
 import { KeyMethods } from './key-methods.js';
 import { type Method, methods } from './methods.js';
 import { toBytes } from './operation-builder.js';
+import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import type {
   BatchOperation,
   BatchResult,
@@ -34,6 +35,18 @@ export abstract class ManyMethods extends KeyMethods {
   ): Promise<Settled<T>[]>;
 
   protected abstract askBatch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]>;
+
+  abstract transact(
+    bucket: string,
+    request: TransactionRequest,
+    options?: TransactionOptions,
+  ): Promise<TransactionResult>;
+
+  abstract getTogether(
+    bucket: string,
+    keys: readonly Key[],
+    options?: Pick<ReadOptions, 'timeoutMs'>,
+  ): Promise<readonly (GetResult | undefined)[]>;
 
   async getMany(
     bucket: string,

@@ -56,8 +56,8 @@ export class LevelWait {
   constructor(private readonly parts: LevelParts) {}
 
   /**
-   * Wraps `submit` for a caller that knows that all nodes have the feature, although the cached map may not show it
-   * yet.
+   * @internal Wraps `submit` for a caller that knows that all nodes have the feature, although the cached map may not
+   * show it yet.
    */
   onceKnown(wanted: Feature, submit: Submit): Submit {
     return async (operation, timeoutMs, scope) => {

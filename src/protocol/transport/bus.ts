@@ -89,7 +89,7 @@ export type Bus = {
    * The server's maximum message size in bytes, including headers. It may be lower after a reconnect to another server.
    */
   readonly maxPayloadBytes: number;
-  /** Whether other code uses the connection too, so that a denial may be for one of its messages. */
+  /** @internal Whether other code uses the connection too, so that a denial may be for one of its messages. */
   readonly isShared?: boolean;
   /** Whether the server has JetStream. */
   readonly keepsStreams?: boolean;
@@ -115,7 +115,7 @@ export type Bus = {
    * concatenate them.
    */
   publishPieces?(lane: Lane, subject: string, pieces: readonly Buffer[], replyTo: string): void;
-  /** Absent if messages never queue. Use `trafficOf`. */
+  /** @internal Absent if messages never queue. Use `trafficOf`. */
   traffic?(lane: Lane): Traffic;
   isConnected(lane: Lane): boolean;
   /** An opaque name of the lane's nats-server, new at each start of it. Undefined while the lane is disconnected. */

@@ -212,30 +212,55 @@ test(
   }),
 );
 
+const twoShards = { ...options, shards: 2 };
+const isInFirstShard = (key: string): boolean => ringHash(Buffer.from(key)) < 2 ** 31;
+
+/** Fills half of the first shard's share with the history of `removed`, and starts a transaction that locks `key` there. */
+async function lockBesideHistory(s: ClusterScenario) {
+  await s.begin();
+  const { raw } = s.client;
+  const second = s.newClient(7);
+  await s.wait(second.connect());
+  const { id } = await createBucket(s, 'notes', { maxBytes: 2000, history: 2 });
+  const keys = [...'abcdefghijklmnop'];
+  const [key, removed, unused] = keys.filter(isInFirstShard) as [string, string, string];
+  const other = keys.find((name) => !isInFirstShard(name)) as string;
+  const lockOf = () =>
+    leaderOf(s)
+      .store?.transactionsIn(shard)
+      .lockOf({ bucketId: id, key: Buffer.from(key) });
+  await s.wait(second.raw.put('notes', removed, 'x'.repeat(500)));
+  await s.wait(raw.delete('notes', removed));
+  const both = raw.transact('notes', { do: [other, key].map((name) => ({ op: 'put', key: name, value })) });
+  await s.until(() => lockOf() !== undefined, 1000, 'the transaction has the key');
+  return { key, removed, unused, both, second: second.raw };
+}
+
 test(
-  'the history of removed keys is also dropped for a write that waited for a transaction',
-  clusterScenario({ ...options, shards: 2 }, async (t, s) => {
-    await s.begin();
-    const { raw } = s.client;
-    const { id } = await createBucket(s, 'notes', { maxBytes: 2000, history: 2 });
-    const keys = [...'abcdefghijklmnop'];
-    const [key, removed] = keys.filter((name) => ringHash(Buffer.from(name)) < 2 ** 31) as [string, string];
-    const other = keys.find((name) => ringHash(Buffer.from(name)) >= 2 ** 31) as string;
-    const lockOf = () =>
-      leaderOf(s)
-        .store?.transactionsIn(shard)
-        .lockOf({ bucketId: id, key: Buffer.from(key) });
-    await s.wait(raw.put('notes', removed, 'x'.repeat(500)));
-    await s.wait(raw.delete('notes', removed));
-    // A write of the same client would wait in that client, not at the lock.
-    const second = s.newClient(7);
-    await s.wait(second.connect());
-    const both = raw.transact('notes', { do: [other, key].map((name) => ({ op: 'put', key: name, value })) });
-    await s.until(() => lockOf() !== undefined, 1000, 'the transaction has the key');
+  'a write that follows a commit is measured against the versions that the commit is about to add',
+  clusterScenario(twoShards, async (t, s) => {
+    const { key, removed, both } = await lockBesideHistory(s);
     // It fits beside the locked value, but not beside that value with the head of its versions.
-    const write = second.raw.put('notes', key, 'x'.repeat(322));
+    const write = s.client.raw.put('notes', key, 'x'.repeat(322));
     t.is(await outcomeOf(s, Promise.all([both, write])), 'done');
     t.is(await versionsOf(s, removed), 0);
+  }),
+);
+
+test(
+  'the history of removed keys is also dropped for a write that waited for a transaction',
+  clusterScenario(twoShards, async (t, s) => {
+    const { key, removed, unused, both, second } = await lockBesideHistory(s);
+    const { network } = s.cluster;
+    network.watch = ({ from }) => from !== s.client.name;
+    const write = second.put('notes', key, 'y'.repeat(200));
+    await s.wait(second.delete('notes', unused));
+    await s.wait(second.put('notes', unused, 'y'.repeat(200)));
+    t.is(leaderOf(s).host?.status.counters.droppedHistories, 0);
+    network.watch = () => true;
+    t.is(await outcomeOf(s, write), 'done');
+    t.is(await versionsOf(s, removed), 0);
+    await s.wait(both);
   }),
 );
 

@@ -25,6 +25,9 @@ const maxNumberBytes = 17;
 const maxVersionHeadBytes = 48;
 const none: readonly Addition[] = [];
 
+export const versionOverheadOf = ({ history, ordered }: MapBucket): number =>
+  history !== undefined || ordered === true ? maxVersionHeadBytes : 0;
+
 function additionOf({ kind, bucketId, key, value }: Write, bounded: BucketsWithQuota): readonly Addition[] {
   const bucket = bounded.get(bucketId);
   if (bucket === undefined) return none;
@@ -37,11 +40,12 @@ function additionOf({ kind, bucketId, key, value }: Write, bounded: BucketsWithQ
   // A delete that names a marker writes it even for a missing key.
   if (kind === OperationKind.Delete && bucket.ordered === true && value.length > 0)
     return [{ bucket, key, bytes: key.length + maxVersionHeadBytes, isReplacing: false }];
-  const hasVersions = bucket.history !== undefined || bucket.ordered === true;
+  const overheadBytes = versionOverheadOf(bucket);
+  const hasVersions = overheadBytes > 0;
   const isValue = kind === OperationKind.Put || kind === OperationKind.Append;
   if (!isValue && kind !== OperationKind.Increment && !(kind === OperationKind.Touch && hasVersions)) return none;
   const valueBytes = kind === OperationKind.Increment ? maxNumberBytes : value.length;
-  const bytes = key.length + valueBytes + (hasVersions ? maxVersionHeadBytes : 0);
+  const bytes = key.length + valueBytes + overheadBytes;
   return [{ bucket, key, bytes, isReplacing: kind !== OperationKind.Append && !hasVersions }];
 }
 

@@ -28,7 +28,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
 import { encodeMarkerTtl } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { Addition } from './additions.js';
+import { type Addition, versionOverheadOf } from './additions.js';
 
 /** The fraction by which a shard may exceed its share while evictions catch up. */
 const slack = 0.25;
@@ -164,7 +164,7 @@ export class LedBucket {
     if (!table.hasLocks) return bytes;
     for (const { bucketId, key, lock } of table.locks) {
       const plans = [lock.thenPlan, lock.elsePlan].map((plan) =>
-        plan?.isRemoved === false ? key.length + plan.value.length : 0,
+        plan?.isRemoved === false ? key.length + plan.value.length + versionOverheadOf(this.bucket) : 0,
       );
       if (bucketId === this.bucket.id) bytes += highest(plans, 0);
     }

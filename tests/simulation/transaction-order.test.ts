@@ -6,6 +6,7 @@ import test from '#ava';
 import { pause } from '../../src/base/index.js';
 import type { KeyClient } from '../../src/client/core/index.js';
 import { decodeOperationBatch, decodeStep, OperationKind, StepKind } from '../../src/protocol/wire/index.js';
+import { createBucket } from './bound-load.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import type { Passage } from './network.js';
 import { serve } from './scenario-service.js';
@@ -69,6 +70,27 @@ story('a burst on one key commits in order, in far fewer round trips than it has
       upTo(200),
     );
   }
+});
+
+story('a burst on one key shares its round trips also if it adds unique values', async (t, door) => {
+  const { s, keys } = door;
+  await createBucket(s, 'counts', {});
+  await createUniqueIndex(door);
+  s.cluster.network.distanceMs = () => 10;
+  const signUp = (user: number, email: number) => {
+    const count = { op: 'incr', bucket: 'counts', key: 'users' } as const;
+    const put = { op: 'put', key: `user${user}`, value: `{"email":"${email}"}` } as const;
+    return keys.transact('default', { do: [count, put] }, { timeoutMs: 3000, requestId: `${user} ${email}` }).then(
+      ({ results }) => results[0]?.number,
+      ({ code }) => code,
+    );
+  };
+  // The last three take a value of the burst, free a value, and take that one.
+  const burst = () =>
+    Promise.all([...upTo(100).map((at) => signUp(at, at)), signUp(101, 99), signUp(1, 0), signUp(102, 1)]);
+  const expected = [...upTo(100), 'NOT_UNIQUE', 101, 102];
+  t.deepEqual(await burst(), expected);
+  t.deepEqual(await burst(), expected);
 });
 
 story('a burst keeps its order through conditions, unique values, refusals and lost messages', async (t, door) => {

@@ -2,6 +2,7 @@
  * Goal: every result of a transaction or of `getTogether` belongs to the keys and values of its own call.
  * Method: scenarios on a simulated node, through both transports.
  */
+import { pause } from '../../src/base/index.js';
 import type { KeyClient } from '../../src/client/core/index.js';
 import { Bucket } from '../../src/client/sdk/bucket.js';
 import { bytes, text } from '../../src/client/sdk/index.js';
@@ -60,4 +61,19 @@ story('getTogether reads more keys than a transaction can, also if some are miss
       keys.map((key, at) => (at < missing ? undefined : key)),
     );
   }
+});
+
+story('getTogether starts no further round after its timeout', async (t, { s, bucket, clock }) => {
+  const keys = Array.from({ length: 130 }, (_, at) => `seat${at}`);
+  await bucket.putMany(keys.map((key) => [key, key]));
+  const writer = s.newClient(7);
+  await writer.connect();
+  s.cluster.network.distanceMs = () => 10;
+  const read = ending(() => bucket.getTogether(keys, { timeout: 300 }));
+  const writes = keys.slice(0, 100).map(async (key, at) => {
+    await pause(clock, 10 * at);
+    await writer.raw.put(name, key, '0');
+  });
+  t.like(await read, { code: 'TIMEOUT', happened: 'no' });
+  await Promise.all(writes);
 });

@@ -40,7 +40,7 @@ export const orderedCalls = (transport: Transport, clock: Clock, random: Random,
     ...limits,
     clock,
     random,
-    dispatch: (turn) => dispatchTo(transport, turn),
+    dispatch: (turn) => dispatchTo(transport, turn, clock),
     flush: () => transport.flush(),
     isConnected: () => transport.isConnected(),
   });
@@ -49,7 +49,7 @@ export const orderedCalls = (transport: Transport, clock: Clock, random: Random,
 export const immediateCalls = (transport: Transport, clock: Clock): CallSink => ({
   submit(call) {
     call.deadlineMs = clock.nowMs() + call.timeoutMs;
-    dispatchTo(transport, call);
+    dispatchTo(transport, call, clock);
   },
   close() {},
   closeWaiting() {},
@@ -182,7 +182,8 @@ export abstract class CoreClient extends ManyMethods {
           this.getMany(bucket, some, { ...own, timeoutMs, consistency: 'linearizable', available: false }),
         transact: (request) => this.transact(bucket, request, { ...own, timeoutMs }),
       });
-      const read = (timeoutMs: number) => getTogether(readerFor(timeoutMs), captured);
+      const read = (timeoutMs: number, checkDeadline: () => void) =>
+        getTogether(readerFor(timeoutMs), captured, checkDeadline);
       this.submit(new TogetherCall(bucket, captured, this.timeoutOf(given), read, resolve, reject), own);
     });
   }

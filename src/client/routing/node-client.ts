@@ -30,7 +30,8 @@ export class NodeClient extends RoutingClient {
       this.calls = calls;
       const nowMs = this.deps.clock.nowMs();
       for (const call of batch) call.deadlineMs = nowMs + call.timeoutMs;
-      if (batch.length > 0) dispatchTo(this.transport, batch.length === 1 ? (batch[0] as Call) : batch);
+      if (batch.length > 0)
+        dispatchTo(this.transport, batch.length === 1 ? (batch[0] as Call) : batch, this.deps.clock);
     }
   }
 }

@@ -146,6 +146,6 @@ export class Transaction<Read, Write = Read, Key = string> {
     key: Key,
     { value, key: _key, bucket: _bucket, ...facts }: TransactionOutcome,
   ): TransactionEntry<Read, Key> {
-    return value === undefined ? { ...facts, key } : { ...facts, key, value: this.coding.value(key, value) };
+    return Object.assign(facts, value === undefined ? { key } : { key, value: this.coding.value(key, value) });
   }
 }

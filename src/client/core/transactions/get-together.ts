@@ -23,7 +23,12 @@ type Item = { readonly key: Key; found: Found; isStable: boolean };
 
 const keysOf = (items: readonly Item[]): Key[] => items.map(({ key }) => key);
 
-export async function getTogether(reader: TogetherReader, keys: readonly Key[]): Promise<Found[]> {
+/** `checkDeadline` throws if there is no time for a further round. */
+export async function getTogether(
+  reader: TogetherReader,
+  keys: readonly Key[],
+  checkDeadline: () => void,
+): Promise<Found[]> {
   const first = await readEach(reader, keys);
   const items = keys.map((key, at): Item => ({ key, found: first[at], isStable: first[at] !== undefined }));
   for (;;) {
@@ -39,6 +44,7 @@ export async function getTogether(reader: TogetherReader, keys: readonly Key[]):
     if (stable.every(({ isStable }) => isStable)) return items.map(({ found }) => found);
     const bytes = items.reduce((sum, { found }) => sum + (found?.value.length ?? 0), 0);
     if (keys.length <= maxTransactionSteps && bytes <= maxSmallBytes) return readAtomically(reader, keys);
+    checkDeadline();
   }
 }
 

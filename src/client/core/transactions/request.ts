@@ -62,9 +62,9 @@ export type KnownTransaction = {
   /** The transaction is refused if the values that it reads take more bytes in JSON. Absent or 0: no limit. */
   readonly maxJsonBytes?: number;
   /** Set if the outcome is stored under a request id. */
-  readonly digests?: Pick<TransactionStep, 'thenDigest' | 'elseDigest'>;
+  readonly digests?: Pick<TransactionStep, 'thenDigest' | 'elseDigest'> | undefined;
   /** An extra outcome that the primary shard records with those of the `then` branch. */
-  readonly receipt?: OperationOutcome;
+  readonly receipt?: OperationOutcome | undefined;
 };
 
 /** A write's condition, as an equality test on revision or value. `place` is the write's index in its branch. */

@@ -42,16 +42,17 @@ export const digestsOf = ({ bucket, request }: Requested): Digests => ({
 export function outcomeOf(work: TransactionWork, response: PublicKeyAnswer, bucket: string): TransactionOutcome {
   const { found, value, revision, expiresAtMs } = response;
   const number = response.number ?? response.bytes;
-  return {
+  const outcome: { -readonly [Name in keyof TransactionOutcome]: TransactionOutcome[Name] } = {
     bucket: work.bucket ?? bucket,
     key: keyBytes(work.key),
     op: work.op,
     found: found ?? false,
-    ...(work.op === 'get' && found && value != null ? { value: asBuffer(value) } : {}),
-    ...(revision ? { revision } : {}),
-    ...(expiresAtMs ? { expiresAtMs } : {}),
-    ...(number == null ? {} : { [work.op === 'append' ? 'bytes' : 'number']: number }),
   };
+  if (work.op === 'get' && found && value != null) outcome.value = asBuffer(value);
+  if (revision) outcome.revision = revision;
+  if (expiresAtMs) outcome.expiresAtMs = expiresAtMs;
+  if (number != null) outcome[work.op === 'append' ? 'bytes' : 'number'] = number;
+  return outcome;
 }
 
 /** The error for the operation that made the transaction impossible. */

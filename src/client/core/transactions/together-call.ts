@@ -1,5 +1,5 @@
 /** The place of a `getTogether` in the order of its keys. Its own reads have no order, and run while it holds that place. */
-import { mapKey } from '../../../base/index.js';
+import { type Clock, mapKey, RingraftError } from '../../../base/index.js';
 import { Call, type KeyAccess } from '../calls/call.js';
 import type { GetResult } from '../types.js';
 
@@ -13,7 +13,7 @@ export class TogetherCall extends Call {
     bucket: string,
     keys: readonly Buffer[],
     timeoutMs: number,
-    private readonly read: (timeoutMs: number) => Promise<Entries>,
+    private readonly read: (timeoutMs: number, checkDeadline: () => void) => Promise<Entries>,
     private readonly resolve: (entries: Entries) => void,
     protected readonly reject: (error: Error) => void,
   ) {
@@ -27,15 +27,18 @@ export class TogetherCall extends Call {
     return true;
   }
 
-  start(): void {
+  start(clock: Clock): void {
     const succeed = (entries: Entries): void => {
       if (this.isSettled) return;
       this.resolve(entries);
       this.settle(undefined);
     };
+    const checkDeadline = (): void => {
+      if (clock.nowMs() < this.deadlineMs) return;
+      throw new RingraftError('TIMEOUT', `the keys of getTogether kept changing for ${Math.round(this.timeoutMs)} ms`);
+    };
     // As in `getMany`, each read has the whole timeout, less the time that this call has waited for its keys.
-    this.read(Math.min(this.timeoutMs, Math.ceil(this.deadlineMs - this.admittedMs))).then(succeed, (error: Error) =>
-      this.fail(error),
-    );
+    const timeoutMs = Math.min(this.timeoutMs, Math.ceil(this.deadlineMs - this.admittedMs));
+    this.read(timeoutMs, checkDeadline).then(succeed, (error: Error) => this.fail(error));
   }
 }

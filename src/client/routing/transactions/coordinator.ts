@@ -296,7 +296,8 @@ export class Coordinator {
     this.releases.onPrepare(keys);
     try {
       const prepared = await prepareAll(others, (part) => {
-        const step = { kind: StepKind.Prepare, attempt, home, ...part };
+        const { comparisons, thenDo, elseDo } = part;
+        const step = { kind: StepKind.Prepare, attempt, home, comparisons, thenDo, elseDo };
         return execution.prepare(submit, stepOperation(keyIn(part), step, this.identityFor(part)), timeoutMs);
       });
       if (prepared === 'outdated') {
@@ -309,8 +310,11 @@ export class Coordinator {
       const step = {
         kind: StepKind.Decide,
         attempt,
-        ...own,
-        ...transaction.digests,
+        comparisons: own.comparisons,
+        thenDo: own.thenDo,
+        elseDo: own.elseDo,
+        thenDigest: transaction.digests?.thenDigest ?? 0,
+        elseDigest: transaction.digests?.elseDigest ?? 0,
         requestClient: request?.clientId ?? emptyBytes,
         requestSequence: request?.sequence ?? 0,
         notAfterMs: prepared.notAfterMs,

@@ -17,9 +17,9 @@ import { receiptPlace } from '../../core/index.js';
 
 export type Scoped = {
   /** The `scopeText` to store with the outcome. */
-  readonly scope?: string;
+  readonly scope?: string | undefined;
   /** The scope of the request's subject. Absent if the caller may use every key. */
-  readonly allowed?: TransactionScope;
+  readonly allowed?: TransactionScope | undefined;
 };
 
 const scopePlace = receiptPlace + 1;

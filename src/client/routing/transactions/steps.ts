@@ -41,7 +41,7 @@ export function stepOperation(
 ): Operation {
   const tellsAnswer = step.kind !== StepKind.Finish && step.kind !== StepKind.Forget;
   const operation = writeOperation(OperationKind.Transaction, bucketId, key, encodeStep(step), noOptions, tellsAnswer);
-  return identity === undefined ? operation : { ...operation, ...identity };
+  return Object.assign(operation, identity);
 }
 
 /** Whether the response contains values and may be large. Such responses are recorded on disk, not in memory. */

@@ -99,7 +99,7 @@ export class TransactionCalls {
         end(error);
         call.fail(error);
       }
-      await earlier?.ended;
+      if (earlier !== undefined) await earlier.ended;
       if (name !== undefined && this.copies.get(name)?.execution === execution) this.copies.delete(name);
     };
     const ended = run();

@@ -53,7 +53,7 @@ export type TransactionsParts = {
 };
 
 type FoundBuckets = ReadonlyMap<string, MapBucket>;
-type Context = Pick<RefusableTransaction, 'scope' | 'allowed' | 'digests' | 'execution' | 'member'>;
+type Context = Pick<RefusableTransaction, 'scope' | 'digests' | 'execution' | 'member'>;
 
 const scopeWaitMs = 500;
 
@@ -81,20 +81,15 @@ export class Transactions {
     const context = {
       execution,
       member,
-      ...(digests && this.supports('branchDigests') && { digests }),
-      ...(hasScope && { scope: scopeText(scopeOfKeys(namedKeys(request, bucket))) }),
-      ...(allowed && { allowed }),
-    };
-    const attempt = async (buckets: FoundBuckets): Promise<TransactionResult> => {
-      for (const one of buckets.values()) this.parts.buckets.checkHistory(one);
-      const bucketOf: BucketOf = (name = bucket) => buckets.get(name) as MapBucket;
-      return transactionResultOf(await this.runIn(bucketOf, call, context).catch(deadline.rethrow), call, digests);
+      digests: this.supports('branchDigests') ? digests : undefined,
+      scope: hasScope ? scopeText(scopeOfKeys(namedKeys(request, bucket))) : undefined,
     };
     try {
-      return await attempt(found);
+      return transactionResultOf(await this.runIn(found, call, context), call, digests);
     } catch (error) {
-      if (!isGone(error) || !(await this.isAnyMadeAgain(found))) throw error;
-      return attempt(await this.bucketsInTime(call, execution));
+      if (!isGone(error) || !(await this.isAnyMadeAgain(found))) return deadline.rethrow(error);
+      const renewed = await this.bucketsInTime(call, execution);
+      return transactionResultOf(await this.runIn(renewed, call, context).catch(deadline.rethrow), call, digests);
     }
   }
 
@@ -104,9 +99,11 @@ export class Transactions {
     return [...found.values()].some((bucket) => !buckets.isSame(bucket, buckets.known(bucket.name) ?? bucket));
   }
 
-  private async runIn(bucketOf: BucketOf, call: TransactionCall, context: Context): Promise<TransactionAnswer> {
-    const { request, maxJsonBytes } = call;
-    const { execution, member } = context;
+  private async runIn(found: FoundBuckets, call: TransactionCall, context: Context): Promise<TransactionAnswer> {
+    const { request, allowed } = call;
+    const { execution, member, digests, scope } = context;
+    for (const one of found.values()) this.parts.buckets.checkHistory(one);
+    const bucketOf: BucketOf = (name = call.bucket) => found.get(name) as MapBucket;
     const leftMs = (): number => call.deadlineMs - this.parts.clock.nowMs();
     const steps = this.parts.steps();
     const conditions = conditionsOf(request, bucketOf);
@@ -114,9 +111,23 @@ export class Transactions {
     if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
       await this.untilKnown('for conditions and receipts in transactions', 'uniqueIndexes', leftMs());
     }
-    const limit = this.supports('jsonLimits') ? { maxJsonBytes } : {};
-    const transaction = { ...knownTransaction(request, bucketOf), ...limit, ...context };
-    const written = [...transaction.thenDo, ...transaction.elseDo].filter(({ kind }) => kind !== OperationKind.Get);
+    const maxJsonBytes = this.supports('jsonLimits') ? call.maxJsonBytes : 0;
+    const { comparisons, thenDo, elseDo, home, receipt } = knownTransaction(request, bucketOf);
+    // Hot path: spreads are measurably slower here.
+    const transaction = {
+      comparisons,
+      thenDo,
+      elseDo,
+      home,
+      receipt,
+      maxJsonBytes,
+      digests,
+      scope,
+      allowed,
+      execution,
+      member,
+    };
+    const written = thenDo.concat(elseDo).filter(({ kind }) => kind !== OperationKind.Get);
     if (member !== undefined) member.written = written;
     else if (call.needsFence) await this.parts.order.fence(written, call, Math.max(1, leftMs()), execution.preparation);
     const { requestId } = call.options;
@@ -138,7 +149,8 @@ export class Transactions {
   ): Promise<TransactionAnswer> {
     const { clock } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    const first = await coordinator.run(transaction, identity, timeoutMs);
+    const ahead = transaction.member && (await unique.runAhead(transaction, identity, deadlineMs));
+    const first = ahead ?? (await coordinator.run(transaction, identity, deadlineMs - clock.nowMs()));
     return isUnlookedForIn(first) ? unique.run(transaction, identity, deadlineMs - clock.nowMs()) : first;
   }
 
@@ -187,13 +199,15 @@ export class Transactions {
   }
 
   /** A call with little time still waits for one fresh map, so that it learns whether a bucket exists. */
-  private async bucketsInTime(call: TransactionCall, execution: Execution): Promise<FoundBuckets> {
+  private bucketsInTime(call: TransactionCall, execution: Execution): Promise<FoundBuckets> {
     const { buckets, clock } = this.parts;
     const names = bucketNamesIn(call);
     const found = this.findBuckets(names);
     if (names.every((name) => buckets.known(name) !== undefined)) return found;
-    if (await execution.waitFor(found, Math.max(4 * mapFreshMs, call.deadlineMs - clock.nowMs()))) return found;
-    throw new RingraftError('UNREACHABLE', `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`);
+    return execution.waitFor(found, Math.max(4 * mapFreshMs, call.deadlineMs - clock.nowMs())).then((isInTime) => {
+      if (isInTime) return found;
+      throw new RingraftError('UNREACHABLE', `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`);
+    });
   }
 
   private async findBuckets(names: readonly string[]): Promise<FoundBuckets> {

@@ -75,7 +75,7 @@ export type UniqueChecksParts = {
 };
 
 /** Whether the operation sets the key's value. */
-const isValued = ({ kind }: TransactionOperation): boolean =>
+export const isValued = ({ kind }: TransactionOperation): boolean =>
   kind === OperationKind.Put || kind === OperationKind.Increment || kind === OperationKind.Append;
 
 export const revisionIs = ({ bucketId, key }: KeyName, revision: number): Comparison => ({

@@ -2,7 +2,14 @@
  * Writes that add a value to a unique index. A shard refuses them as plain writes, so they run as transactions that
  * first look the value up.
  */
-import { type Clock, emptyBytes, isRingraftError, type Random, RingraftError } from '../../../base/index.js';
+import {
+  type BucketId,
+  type Clock,
+  emptyBytes,
+  isRingraftError,
+  type Random,
+  RingraftError,
+} from '../../../base/index.js';
 import {
   Branch,
   blankResult,
@@ -31,7 +38,7 @@ import type { Coordinator } from '../transactions/coordinator.js';
 import { Execution, isUnlookedForIn } from '../transactions/execution.js';
 import type { RefusableTransaction } from '../transactions/recorded-refusals.js';
 import type { Identity, Submit } from '../transactions/steps.js';
-import { type CheckedTransaction, type CheckOptions, revisionIs, type UniqueChecks } from './checks.js';
+import { type CheckedTransaction, type CheckOptions, isValued, revisionIs, type UniqueChecks } from './checks.js';
 import { NewValueForecast } from './forecast.js';
 import { nextIdentity } from './identity.js';
 
@@ -40,6 +47,8 @@ import { nextIdentity } from './identity.js';
  * keeps its values needs only one.
  */
 const aheadPart = 1 / 4;
+/** The limit for the speculative check of a transaction, for which the rest of its batch waits. */
+const maxBatchCheckMs = 1000;
 
 export type UniqueWritesParts = {
   readonly clock: Clock;
@@ -62,6 +71,8 @@ export class UniqueWrites {
   private readonly forecast = new NewValueForecast();
   /** The puts in a speculative check, by bucket and key. */
   private readonly checking = new Map<string, PendingOperation>();
+  /** The buckets in which the last speculative check of a transaction was wasted. */
+  private readonly withoutNewValues = new Set<BucketId>();
 
   constructor(private readonly parts: UniqueWritesParts) {}
 
@@ -84,6 +95,7 @@ export class UniqueWrites {
       throw new RingraftError('BUSY', `${obstacle}; nothing was changed`);
     };
     if (!this.knowsUniqueIndex(asked)) await maps.fetch(leftMs());
+    for (const { bucketId } of this.indexedWrites(asked)) this.withoutNewValues.delete(bucketId);
     let name = identity && nextIdentity(identity);
     // If the caller has required comparisons of its own, an Outdated response may be about one of those. Only the
     // caller can update them, so this loop does not retry it.
@@ -102,6 +114,37 @@ export class UniqueWrites {
       } else if (answer.status !== TransactionStatus.Outdated || hasNeeds) return answer;
       await asked.execution.wait(contentionBackoff.fullJitterMs(random, retries));
     }
+  }
+
+  /**
+   * Checks a transaction of a batch before its first attempt, because a refusal for lack of the check would stop all
+   * that follow it. Returns undefined if nothing has happened, and the transaction must run in the usual way.
+   */
+  async runAhead(
+    asked: RefusableTransaction,
+    identity: Identity | undefined,
+    deadlineMs: number,
+  ): Promise<TransactionAnswer | undefined> {
+    const { clock, checks, coordinator } = this.parts;
+    const writes = this.indexedWrites(asked);
+    // The check of an increment or append depends on its key's value, which earlier transactions are about to change.
+    if (writes.some(({ kind }) => kind !== OperationKind.Put)) return undefined;
+    if (writes.every(({ bucketId }) => this.withoutNewValues.has(bucketId))) return undefined;
+    const timeoutMs = Math.min(maxBatchCheckMs, aheadPart * (deadlineMs - clock.nowMs()));
+    const checked = await checks.check(asked, { timeoutMs, mayBeStale: false }).catch(() => undefined);
+    // An earlier transaction may yet free a value that is taken now.
+    if (checked?.thenRefusals?.length || checked?.elseRefusals?.length) return undefined;
+    if (checked?.hasNewValues !== true) {
+      for (const { bucketId } of writes) this.withoutNewValues.add(bucketId);
+      return undefined;
+    }
+    for (const { bucketId } of writes) this.withoutNewValues.delete(bucketId);
+    const answer = await coordinator.run(checked, identity, deadlineMs - clock.nowMs());
+    return answer.status === TransactionStatus.Outdated ? undefined : answer;
+  }
+
+  private indexedWrites({ thenDo, elseDo }: KnownTransaction): readonly TransactionOperation[] {
+    return [...thenDo, ...elseDo].filter((write) => isValued(write) && this.parts.checks.rulesOf(write) !== undefined);
   }
 
   /** Returns undefined if an index or a bucket of the cached map no longer exists. */

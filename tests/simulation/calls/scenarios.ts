@@ -137,10 +137,12 @@ async function troubleClient({ context, bus }: Stage): Promise<void> {
 async function faults(stage: Stage): Promise<void> {
   const { context } = stage;
   context.isHealthy = false;
-  context.site.beginFaults(stage.faults);
+  stage.bus.stragglers = context.world.pick([0, 0.05, 0.15]);
+context.site.beginFaults(stage.faults);
   if (context.world.chance(0.5)) context.spawn('the rival', contend(stage, faultsMs));
   await Promise.all([load(stage, faultsMs, 50), troubleClient(stage), troubleClient(stage)]);
   context.site.endFaults();
+stage.bus.stragglers = 0;
   await load(stage, 300, 5);
 }
 

@@ -28,6 +28,8 @@ import { Session } from '../../src/storage/state-machine/sessions/sessions.js';
 import { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 import { SnapshotParser } from '../../src/storage/state-machine/snapshots/snapshot-parser.js';
 import type { RecoveredGroup, Wal } from '../../src/storage/wal/index.js';
+import { lifetimeMutants } from './calls/lifetime-mutants.js';
+import { orderMutants } from './calls/order-mutants.js';
 import { clusterMutants } from './cluster-mutants.js';
 import { followerMutants } from './follower-mutants.js';
 import { entriesLater } from './index-mutants.js';
@@ -307,6 +309,8 @@ const mutants = {
   ...watchMutants,
   ...transactionMutants,
   ...storeMutants,
+  ...orderMutants,
+  ...lifetimeMutants,
 } as const;
 
 export type MutantName = keyof typeof mutants;

@@ -18,8 +18,8 @@ const roundTripMs = 1;
 export class ClientBus extends Endpoint {
   bytesPerMs = Number.POSITIVE_INFINITY;
   /** The share of messages that are held up behind the server, as on a stalled route, while later ones pass. */
-stragglers = 0;
-publishedBytes = 0;
+  stragglers = 0;
+  publishedBytes = 0;
   onPublish: (subject: string, payload: Buffer) => void = () => {};
   /** The subject of each open subscription. */
   readonly subscriptions = new Map<BusSubscription, string>();
@@ -62,9 +62,9 @@ publishedBytes = 0;
     this.backlogEndMs = startMs + (payload.length + controlLineBytes) / this.bytesPerMs;
     world.at(this.backlogEndMs - world.nowMs, () => {
       if (connections !== this.connections) return;
-const forward = (): void => super.publish(lane, subject, payload, options);
-if (world.chance(this.stragglers)) world.at(world.fraction() * world.pick([30, 500, 3000]), forward);
-else forward();
+      const forward = (): void => super.publish(lane, subject, payload, options);
+      if (world.chance(this.stragglers)) world.at(world.fraction() * world.pick([30, 500, 3000]), forward);
+      else forward();
     });
     this.meter.onSent(payload.length);
   }

@@ -138,11 +138,11 @@ async function faults(stage: Stage): Promise<void> {
   const { context } = stage;
   context.isHealthy = false;
   stage.bus.stragglers = context.world.pick([0, 0.05, 0.15]);
-context.site.beginFaults(stage.faults);
+  context.site.beginFaults(stage.faults);
   if (context.world.chance(0.5)) context.spawn('the rival', contend(stage, faultsMs));
   await Promise.all([load(stage, faultsMs, 50), troubleClient(stage), troubleClient(stage)]);
   context.site.endFaults();
-stage.bus.stragglers = 0;
+  stage.bus.stragglers = 0;
   await load(stage, 300, 5);
 }
 

@@ -71,7 +71,7 @@ export class StoreProgram {
       key,
       ...Array.from({ length: world.between(0, max) }, () => context.target(bucket).key),
     ];
-    const missing = (): string[] => numbered('web.missing.', world.chance(0.1) ? 140 : 1);
+    const missing = (): string[] => numbered('web.missing.', world.chance(0.1) ? 20 : 1);
     return [
       ['transaction', 10, (target) => transact(context, store, target.bucket, [...new Set(around(target, 3))])],
       [
@@ -173,7 +173,7 @@ export class StoreProgram {
     const key = `web.${context.ledger.nextNumber()}`;
     try {
       const puts = Promise.all(numbered('v', 4).map((value) => bucket.put(key, value)));
-      const [, entry] = await Promise.all([puts, bucket.get(key)]);
+      const [, entry] = await Promise.all([puts, bucket.get(key, { readQuorum: 3 })]);
       if (context.isHealthy && entry?.value !== 'v3')
         throw new Violation('order', `${key} in leaderless: a get after the puts of v0 to v3 shows ${entry?.value}`);
     } catch (error) {

@@ -1,0 +1,69 @@
+/** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants.ts`. */
+import { PendingRequest } from '../../../src/client/api/pending-request.js';
+import { WatchPosition } from '../../../src/client/api/watch-position.js';
+import { Admission } from '../../../src/client/core/calls/admission.js';
+import { LinkWindow } from '../../../src/client/core/calls/link-window.js';
+import { ClosableClock } from '../../../src/client/core/closable-clock.js';
+import { Lifetime } from '../../../src/client/core/lifetime.js';
+import { RoutedCall } from '../../../src/client/routing/routed-call.js';
+import { Cancellations } from '../../../src/node/api/cancellations.js';
+import { LeaderlessRequest } from '../../../src/node/watch/leaderless-request.js';
+import { TrafficMeter } from '../../../src/protocol/transport/traffic-meter.js';
+import { setGetter } from '../patching.js';
+
+export const lifetimeMutants = {
+  'aborted-operation-sent'() {
+    RoutedCall.prototype.cancel = () => 'unknown';
+  },
+
+  'aborted-request-sent'() {
+    PendingRequest.prototype.cancel = () => 'unknown';
+  },
+
+  'ended-watch-kept'() {
+    Cancellations.prototype.receive = () => {};
+  },
+
+  'aborted-snapshot-kept'() {
+    Cancellations.prototype.retain = () => {};
+  },
+
+  'close-skips-clean-up'() {
+    Lifetime.prototype.keepOpenFor = (work) => void work.catch(() => {});
+  },
+
+  'lease-outlives-close'() {
+    Lifetime.prototype.addListener = () => {};
+  },
+
+  'timers-outlive-close'() {
+    ClosableClock.prototype.close = () => {};
+  },
+
+  'stalled-calls-keep-slots'() {
+    Admission.prototype.sweep = () => {};
+  },
+
+  'link-not-paced': () => setGetter(LinkWindow.prototype, 'isOpen', () => true),
+
+  'backlog-resent'() {
+    TrafficMeter.prototype.hasLeft = () => true;
+  },
+
+  /** A token from the first page of a listing lacks the mark that asks for a reset. */
+  'listing-token-unmarked'() {
+    setGetter(WatchPosition.prototype, 'since', function () {
+      return this.nodeToken;
+    });
+  },
+
+  /** A leaderless watch waits for a silent shard as if that had no changes. */
+  'silent-shard-unnoticed'() {
+    const find = LeaderlessRequest.prototype['find'];
+    LeaderlessRequest.prototype['find'] = async function (...given) {
+      const found = await find.apply(this, given);
+      this['failingSinceMs'] = undefined;
+      return found;
+    };
+  },
+} as const;

@@ -2,6 +2,7 @@
  * The simulation mode, features and faults that expose each mutant soonest. They only select among the runs that
  * ordinary seeds draw, so a mutant that is found here is within the reach of `npm run sim`.
  */
+import { type ClientKind, clientOf, type ScenarioKind, scenarioOf } from './calls/plan.js';
 import type { SeededMutantName } from './mutants.js';
 import { snapshotDelayMsOf } from './retention.js';
 import { type Company, companyOf } from './split-load.js';
@@ -30,6 +31,12 @@ const splits = (faults: string, company: Company): Trigger => ({
 const store = (features: string, checks: readonly string[], faults = 'transfer'): Trigger => ({
   flags: `--store --on ${features} --off others --faults ${faults}`,
   accepts: (check) => checks.includes(check),
+});
+
+const calls = (client: ClientKind, scenario: ScenarioKind, checks: readonly string[], faults?: string): Trigger => ({
+  flags: faults === undefined ? '--calls' : `--calls --faults ${faults}`,
+  accepts: (check) => checks.includes(check),
+  tries: (seed) => clientOf(seed) === client && scenarioOf(seed) === scenario,
 });
 
 export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
@@ -146,4 +153,42 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'batch-results-in-call-order': store('batching', ['read', 'write']),
   'nobody-subscribes': store('batching', ['reception'], 'kill,leader-crash'),
   'silent-batch-sent-again': store('batching', ['write'], 'delay,slow-disk'),
+
+  'calls-not-queued': calls('application', 'healthy', ['order']),
+  'kv-calls-not-queued': calls('kv', 'healthy', ['order']),
+  'transactions-not-queued': calls('direct', 'healthy', ['order']),
+  'get-together-overtaken': calls('direct', 'healthy', ['order']),
+  'transaction-batch-not-fenced': calls('application', 'faults', ['order'], 'delay'),
+  'api-transactions-not-fenced': calls('application', 'faults', ['order'], 'delay'),
+  'forwarded-batch-not-stopped': calls('application', 'faults', ['order', 'happened'], 'loss,lost-answers'),
+  'transaction-copies-race': calls('application', 'faults', ['order', 'happened', 'once'], 'delay,lost-answers'),
+  'abandoned-write-forgotten': calls('application', 'faults', ['order'], 'reorder'),
+  'fence-ignored': calls('limited', 'faults', ['order'], 'reorder'),
+  'fence-lost-in-split': calls('limited', 'faults', ['order'], 'split'),
+  'direct-batch-not-fenced': calls('direct', 'faults', ['order'], 'reorder'),
+  'api-batch-not-fenced': calls('limited', 'faults', ['order'], 'reorder'),
+  'kv-batch-not-fenced': calls('kv', 'faults', ['order'], 'reorder'),
+  'predecessor-ignored': calls('direct', 'faults', ['order'], 'loss,transfer'),
+  'logged-read-forgotten': calls('direct', 'faults', ['order'], 'loss'),
+  'overtaken-call-resent': calls('application', 'faults', ['order'], 'loss'),
+  'key-batch-unordered': calls('application', 'healthy', ['order']),
+  'duplicate-refused-as-not-done': calls('direct', 'faults', ['happened', 'order'], 'duplication,transfer'),
+  'aborted-write-not-done': calls('direct', 'healthy', ['happened']),
+  'stale-refusal-trusted': calls('application', 'faults', ['happened', 'order'], 'leader-crash,lost-answers'),
+  'denial-blamed-by-guess': calls('limited', 'healthy', ['result']),
+  'buffers-not-copied': calls('direct', 'healthy', ['result']),
+  'surrogates-replaced': calls('direct', 'healthy', ['result']),
+  'results-by-position': calls('direct', 'healthy', ['result']),
+  'aborted-operation-sent': calls('direct', 'faults', ['sent late'], 'kill'),
+  'aborted-request-sent': calls('limited', 'faults', ['sent late'], 'kill'),
+  'ended-watch-kept': calls('direct', 'healthy', ['leftover']),
+  'aborted-snapshot-kept': calls('application', 'healthy', ['leftover']),
+  'close-skips-clean-up': calls('direct', 'healthy', ['leftover']),
+  'lease-outlives-close': calls('application', 'healthy', ['leftover', 'hang']),
+  'timers-outlive-close': calls('direct', 'healthy', ['leftover']),
+  'stalled-calls-keep-slots': calls('direct', 'shard-down', ['starvation']),
+  'link-not-paced': calls('limited', 'slow-link', ['starvation', 'result']),
+  'backlog-resent': calls('direct', 'slow-link', ['resending', 'starvation']),
+  'listing-token-unmarked': calls('direct', 'healthy', ['watch']),
+  'silent-shard-unnoticed': calls('application', 'outage', ['isCurrent']),
 };

@@ -24,7 +24,7 @@ export type Stage = {
 
 export const faultsMs = 4000;
 /** 2 Mbit/s. */
-const slowBytesPerMs = 250;
+export const slowBytesPerMs = 250;
 /** A call that takes longer on a healthy shard is starved. */
 const maxServiceMs = 1500;
 /** The documented time until `isCurrent` is false, after the leader has stepped down. */
@@ -189,7 +189,6 @@ async function outage(stage: Stage): Promise<void> {
 /** An import that needs longer than the timeout must get through, without being sent twice. */
 async function slowLink(stage: Stage): Promise<void> {
   const { context, sdk, bus } = stage;
-  bus.bytesPerMs = slowBytesPerMs;
   if (sdk !== undefined) {
     const importBytes = 1_200_000;
     const valueBytes = context.world.pick([4000, 30_000]);

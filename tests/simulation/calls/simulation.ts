@@ -22,7 +22,7 @@ import { Context } from './context.js';
 import { KvProgram } from './kv-program.js';
 import { leftByLocks, leftByReaders, leftByTransactions, leftInClient } from './leftovers.js';
 import { bucketSettings, grantsOf, scenarioOf } from './plan.js';
-import { burst, faultsMs, type Stage, scenarios } from './scenarios.js';
+import { burst, faultsMs, type Stage, scenarios, slowBytesPerMs } from './scenarios.js';
 import { StoreProgram } from './store-program.js';
 
 export const callFaultKinds: readonly FaultKind[] = [
@@ -112,6 +112,7 @@ class CallsSimulation {
   private async connect(): Promise<Stage> {
     const { context, bus, site, faults } = this;
     site.clients.push(bus.name);
+    if (scenarioOf(this.world.seed) === 'slow-link') bus.bytesPerMs = slowBytesPerMs;
     bus.onPublish = (subject, payload) => {
       this.trace('send', subject, { bytes: payload.length });
       context.ledger.onPublish(payload);
@@ -136,7 +137,7 @@ class CallsSimulation {
     );
     if (isHealthy) await context.until('leftover', releaseMs, () => leftByReaders(context));
     sdk.replicaOf('sharded');
-    await sdk
+    const held = await sdk
       .bucket('sharded')
       .lock('web.kept', { ttl: '1h' })
       .catch((error: unknown) => context.excuse('a lock', error));
@@ -147,6 +148,7 @@ class CallsSimulation {
     context.isClosed = true;
     this.trace('call', 'close');
     await sdk.store.close();
+    if (held?.signal.aborted === false) throw new Violation('leftover', 'a lock counts as held after close');
     await context.until('leftover', 20, () => {
       const [subject] = bus.subscriptions.values();
       return (

@@ -44,7 +44,9 @@ export class AnyNode {
     last: NodeLink | undefined,
     isThere: (link: NodeLink) => boolean,
   ): NodeLink | undefined {
-    if (last === undefined && leader !== undefined && isThere(leader)) return leader;
+    // A client that uses only leaderless buckets may never learn the leader. Taking turns would reorder a key's writes.
+    const first = leader ?? replicas[0];
+    if (last === undefined && first !== undefined && isThere(first)) return first;
     const home = last === undefined || this.home === undefined ? undefined : this.routes.link(this.home);
     if (home !== undefined && isThere(home)) return home;
     return this.oneOf(replicas.filter(isThere)) ?? this.oneOf(this.others(last).filter(isThere));

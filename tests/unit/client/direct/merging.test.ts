@@ -62,6 +62,17 @@ const stop = ({ cluster }: Fixture, ...nodes: readonly string[]): void => {
   for (const node of cluster.nodes) if (nodes.includes(node)) cluster.stop(node);
 };
 
+test('the writes of a key have one coordinator while no leader is known', async (t) => {
+  const fixture = await oneShard();
+  const { bus, clock, cluster } = fixture;
+  cluster.leaders.fill(null);
+  const client = await clock.until(
+    connectClient(bus, { cluster: cluster.map.cluster, clock, random: seededRandom(7) }),
+  );
+  await clock.until(Promise.all(['a', 'b', 'c', 'd'].map((value) => client.put('newest', 'k', value))));
+  t.deepEqual([...new Set(nodesAsked(fixture))], ['n1']);
+});
+
 test('the shard leader is tried first, then the other replicas, then any node', async (t) => {
   const fixture = await oneShard();
   const { clock, client } = fixture;

@@ -186,7 +186,7 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'close-skips-clean-up': calls('direct', 'healthy', ['leftover']),
   'lease-outlives-close': calls('application', 'healthy', ['leftover', 'hang']),
   'timers-outlive-close': calls('direct', 'healthy', ['leftover']),
-  'stalled-calls-keep-slots': calls('direct', 'shard-down', ['starvation']),
+  'stalled-calls-keep-slots': calls('limited', 'shard-down', ['starvation']),
   'link-not-paced': calls('limited', 'slow-link', ['starvation', 'result']),
   'backlog-resent': calls('direct', 'slow-link', ['resending', 'starvation']),
   'listing-token-unmarked': calls('direct', 'healthy', ['watch']),

@@ -11,13 +11,14 @@ import { Endpoint, type Network } from '../network.js';
 import type { Undo } from '../patching.js';
 import type { World } from '../world.js';
 
+export const maxHeldMs = 2500;
 const controlLineBytes = 100;
 /** A pong follows the denials of earlier messages, which take as long. */
 const roundTripMs = 1;
 
 export class ClientBus extends Endpoint {
   bytesPerMs = Number.POSITIVE_INFINITY;
-  /** The share of messages that are held up behind the server, as on a stalled route, while later ones pass. */
+  /** The share of messages in each direction that are held up behind the server, as on a stalled route, while later ones pass. */
   stragglers = 0;
   publishedBytes = 0;
   onPublish: (subject: string, payload: Buffer) => void = () => {};
@@ -41,7 +42,9 @@ export class ClientBus extends Endpoint {
   override subscribe(...[lane, subject, handler, options]: Parameters<Endpoint['subscribe']>): BusSubscription {
     const receive: typeof handler = (message) => {
       this.meter.onReceived(message.payload.length);
-      handler(message);
+      this.pass(() => {
+        if (this.subscriptions.has(subscription)) handler(message);
+      });
     };
     const subscription = super.subscribe(lane, subject, receive, options);
     this.subscriptions.set(subscription, subject);
@@ -61,12 +64,15 @@ export class ClientBus extends Endpoint {
     const startMs = Math.max(this.backlogEndMs, world.nowMs);
     this.backlogEndMs = startMs + (payload.length + controlLineBytes) / this.bytesPerMs;
     world.at(this.backlogEndMs - world.nowMs, () => {
-      if (connections !== this.connections) return;
-      const forward = (): void => super.publish(lane, subject, payload, options);
-      if (world.chance(this.stragglers)) world.at(world.fraction() * world.pick([30, 500, 3000]), forward);
-      else forward();
+      if (connections === this.connections) this.pass(() => super.publish(lane, subject, payload, options));
     });
     this.meter.onSent(payload.length);
+  }
+
+  private pass(forward: () => void): void {
+    const { world } = this;
+    if (world.chance(this.stragglers)) world.at(world.fraction() * world.pick([50, maxHeldMs, maxHeldMs]), forward);
+    else forward();
   }
 
   /** The backlog is lost with the connection. */

@@ -21,6 +21,7 @@ export class Context {
   /** False from the first fault on. */
   isHealthy = true;
   isClosed = false;
+  private generation = 0;
   private readonly keys: readonly string[];
   private readonly impatience: number;
   private readonly tasks = new Set<{ readonly name: string }>();
@@ -32,12 +33,17 @@ export class Context {
     this.client = clientOf(world.seed);
     this.ledger = new Ledger(site);
     this.buckets = ['sharded', world.pick(['sharded', 'ordered', 'unique'] as const)];
-    this.keys = ['a', 'count', 'b', 'c', 'd'].slice(0, world.between(2, 5)).map((name) => watchedPrefix + name);
-    this.impatience = world.pick([0.05, 0.2, 0.5]);
+    this.keys = ['a', 'count', 'b', 'c', 'd'].slice(0, world.between(2, 5));
+    this.impatience = world.pick([0.15, 0.3, 0.5]);
   }
 
   target(bucket: string = this.world.pick(this.buckets)): Target {
-    return { bucket, key: this.world.pick(this.keys) };
+    return { bucket, key: `${watchedPrefix}${this.generation}${this.world.pick(this.keys)}` };
+  }
+
+  /** Moves on to other hot keys. Behind a stuck call, most calls would time out without being sent. */
+  changeKeys(): void {
+    this.generation++;
   }
 
   /** From the same turn of the event loop to the length of an election. */

@@ -65,9 +65,11 @@ export class KvProgram {
     return new KvProgram(context, buckets);
   }
 
-  call(target: Target): void {
-    const kind = this.context.world.pick(['get', 'get', 'put', 'put', 'put', 'delete'] as const);
-    this.context.spawn(kind, this[kind](this.buckets.get(target.bucket) as KV, target));
+  call(targets: readonly Target[]): void {
+    for (const target of targets) {
+      const kind = this.context.world.pick(['get', 'get', 'put', 'put', 'put', 'delete'] as const);
+      this.context.spawn(kind, this[kind](this.buckets.get(target.bucket) as KV, target));
+    }
   }
 
   private get(kv: KV, target: Target): Promise<void> {

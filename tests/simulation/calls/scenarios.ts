@@ -7,7 +7,7 @@ import { Violation } from '../checks.js';
 import type { Fault } from '../faults.js';
 import type { Undo } from '../patching.js';
 import { Program } from '../store/program.js';
-import type { ClientBus } from './client-process.js';
+import { type ClientBus, maxHeldMs } from './client-process.js';
 import type { Context } from './context.js';
 import type { Target } from './ledger.js';
 import type { ScenarioKind } from './plan.js';
@@ -16,7 +16,8 @@ import { numbered, type StoreProgram } from './store-program.js';
 export type Stage = {
   readonly context: Context;
   readonly bus: ClientBus;
-  readonly call: (target: Target) => void;
+  /** Makes one call for each target, in one turn. */
+  readonly call: (targets: readonly Target[]) => void;
   /** Undefined for `ringraft/kv`. */
   readonly sdk: StoreProgram | undefined;
   readonly faults: readonly Fault[];
@@ -33,8 +34,10 @@ const noticeMs = 3000 + 2000;
 /** Makes several calls in one turn, most of them on one key. */
 export function burst({ context, call }: Stage): void {
   const { world } = context;
+  if (!context.isHealthy && world.chance(0.5)) context.changeKeys();
   const hot = context.target();
-  for (let left = world.pick([1, 1, 2, 3, 6, 16]); left > 0; left--) call(world.chance(0.6) ? hot : context.target());
+  const length = world.pick([1, 2, 4, 6, 8, 16]);
+  call(Array.from({ length }, () => (world.chance(0.8) ? hot : context.target())));
 }
 
 async function load(stage: Stage, forMs: number, bursts: number): Promise<void> {
@@ -137,13 +140,13 @@ async function troubleClient({ context, bus }: Stage): Promise<void> {
 async function faults(stage: Stage): Promise<void> {
   const { context } = stage;
   context.isHealthy = false;
-  stage.bus.stragglers = context.world.pick([0, 0.05, 0.15]);
+  stage.bus.stragglers = context.world.pick([0, 0.1, 0.25, 0.25]);
   context.site.beginFaults(stage.faults);
   if (context.world.chance(0.5)) context.spawn('the rival', contend(stage, faultsMs));
   await Promise.all([load(stage, faultsMs, 50), troubleClient(stage), troubleClient(stage)]);
   context.site.endFaults();
   stage.bus.stragglers = 0;
-  await load(stage, 300, 5);
+  await load(stage, maxHeldMs, 5);
 }
 
 async function shardDown(stage: Stage): Promise<void> {

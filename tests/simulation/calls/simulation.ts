@@ -75,6 +75,8 @@ class CallsSimulation {
       maxLosses: 0,
       hasSmallMessages: false,
       shardCounts: [2, 3],
+      // A fourth node outlives the replicas of a shard.
+      founderCounts: scenarioOf(world.seed) === 'outage' ? [4] : [3, 3, 3, 4],
     });
     this.context = new Context(this.site);
     this.bus = new ClientBus(this.site.network, new Life('program', world, { rate: 1, wallOffsetMs: 0 }));
@@ -121,7 +123,7 @@ class CallsSimulation {
     if (grants !== undefined) logIn(bus, bus.life.clock, grants);
     const sdk = context.client === 'kv' ? undefined : await StoreProgram.open(context, bus);
     const program = sdk ?? (await KvProgram.open(context, bus));
-    return { context, bus, sdk, faults, call: (target) => program.call(target) };
+    return { context, bus, sdk, faults, call: (targets) => program.call(targets) };
   }
 
   /** Checks that the ended calls hold nothing, and then closes the store in the middle of new ones. */
@@ -137,10 +139,17 @@ class CallsSimulation {
     );
     if (isHealthy) await context.until('leftover', releaseMs, () => leftByReaders(context));
     sdk.replicaOf('sharded');
-    const held = await sdk
-      .bucket('sharded')
-      .lock('web.kept', { ttl: '1h' })
-      .catch((error: unknown) => context.excuse('a lock', error));
+    const lock = () =>
+      sdk
+        .bucket('sharded')
+        .lock('web.kept', { ttl: '1h' })
+        .catch((error: unknown) => context.excuse('a lock', error));
+    const held = await lock();
+    const lockKeys = (): readonly string[] =>
+      context.ledger.truthOf('sharded').liveKeys.filter((key) => key.startsWith('{web.kept}'));
+    const heldKeys = lockKeys();
+    context.spawn('a waiter', lock());
+    await world.sleep(world.pick([0, 5, 30]));
     for (let bursts = 0; bursts < 3; bursts++) {
       burst(stage);
       if (world.chance(0.7)) await world.sleep(4 * world.fraction());
@@ -156,7 +165,10 @@ class CallsSimulation {
       );
     });
     await context.untilIdle(releaseMs);
-    if (isHealthy) await context.until('leftover', releaseMs, () => leftByReaders(context));
+    await context.until('leftover', releaseMs, () => {
+      const key = lockKeys().find((one) => !heldKeys.includes(one));
+      return isHealthy ? (leftByReaders(context) ?? (key && `a waiter has left the key ${key}`)) : undefined;
+    });
   }
 
   private async run(): Promise<void> {

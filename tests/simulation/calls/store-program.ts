@@ -73,7 +73,11 @@ export class StoreProgram {
     ];
     const missing = (): string[] => numbered('web.missing.', world.chance(0.1) ? 20 : 1);
     return [
-      ['transaction', 10, (target) => transact(context, store, target.bucket, [...new Set(around(target, 3))])],
+      [
+        'transaction',
+        10,
+        (target) => transact(context, store, target.bucket, [...new Set(around(target, world.pick([0, 1, 3])))]),
+      ],
       [
         'getTogether',
         2,
@@ -107,9 +111,14 @@ export class StoreProgram {
     ];
   }
 
-  call(target: Target): void {
-    const [name, , call] = this.context.world.pick(this.mix);
-    this.context.spawn(name, call(target));
+  call(targets: readonly Target[]): void {
+    const { world } = this.context;
+    // Only consecutive transactions form a batch, which a random mix seldom has.
+    const mix = world.chance(0.2) ? this.kinds().filter(([name]) => name === 'transaction') : this.mix;
+    for (const target of targets) {
+      const [name, , call] = world.pick(mix);
+      this.context.spawn(name, call(target));
+    }
   }
 
   private async watch(bucket: string): Promise<void> {

@@ -47,8 +47,9 @@ export type SiteParts = {
   readonly maxLosses: number;
   /** The NATS server has the smallest `max_payload` that a node accepts. */
   readonly hasSmallMessages: boolean;
-  /** The numbers of shards to draw from. */
+  /** The numbers of shards and of founding nodes to draw from. */
   readonly shardCounts?: readonly number[];
+  readonly founderCounts?: readonly number[];
 };
 
 type Founding = {
@@ -173,7 +174,7 @@ export class Site {
 
   private found(level: number, { letter = 'n', replaces = [], afterMs = 0 }: Founding = {}): void {
     const { world, trace, settings, shardCounts = [1, 2, 3] } = this.parts;
-    const founders = world.pick([3, 3, 4]);
+    const founders = world.pick(this.parts.founderCounts ?? [3, 3, 4]);
     const cluster = new SimCluster(
       world,
       {

@@ -13,6 +13,8 @@ export class LinkWindow {
   private unconfirmedBytes = 0;
   /** When the link began to carry the unconfirmed bytes. */
   private sinceMs = 0;
+  /** A confirmation also waits for bytes that are added later in its turn, so the next one alone would show too high a rate. */
+  private previous = { bytes: 0, ms: 0 };
   private minRoundTripMs = Number.POSITIVE_INFINITY;
   /** Identifies the confirmation that is awaited, if any. */
   private confirmation: Promise<void> | undefined;
@@ -51,7 +53,10 @@ export class LinkWindow {
     const end = (isMeasured: boolean): void => {
       if (this.confirmation !== confirmation) return;
       const nowMs = this.clock.nowMs();
-      if (isMeasured) this.resize(bytes / Math.max(1, nowMs - this.sinceMs), nowMs - startMs, bytes);
+      const ms = nowMs - this.sinceMs;
+      const bytesPerMs = (this.previous.bytes + bytes) / Math.max(1, this.previous.ms + ms);
+      if (isMeasured) this.resize(bytesPerMs, nowMs - startMs, bytes);
+      this.previous = { bytes, ms };
       this.confirmation = undefined;
       this.unconfirmedBytes -= bytes;
       this.sinceMs = nowMs;

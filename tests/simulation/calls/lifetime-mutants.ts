@@ -1,9 +1,11 @@
 /** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants.ts`. */
+import { Exchange } from '../../../src/client/api/exchange.js';
 import { PendingRequest } from '../../../src/client/api/pending-request.js';
 import { WatchPosition } from '../../../src/client/api/watch-position.js';
 import { Admission } from '../../../src/client/core/calls/admission.js';
 import { LinkWindow } from '../../../src/client/core/calls/link-window.js';
 import { ClosableClock } from '../../../src/client/core/closable-clock.js';
+import { KeyCall } from '../../../src/client/core/key-call.js';
 import { Lifetime } from '../../../src/client/core/lifetime.js';
 import { RoutedCall } from '../../../src/client/routing/routed-call.js';
 import { Cancellations } from '../../../src/node/api/cancellations.js';
@@ -45,6 +47,21 @@ export const lifetimeMutants = {
   },
 
   'link-not-paced': () => setGetter(LinkWindow.prototype, 'isOpen', () => true),
+
+  /** The rate of the link is taken from one confirmation, whose bytes the one before may have waited for. */
+  'link-rate-overestimated'() {
+    const confirm = LinkWindow.prototype['confirm'];
+    LinkWindow.prototype['confirm'] = function (startMs) {
+      this['previous'] = { bytes: 0, ms: 0 };
+      confirm.call(this, startMs);
+    };
+  },
+
+  'parked-writes-count-as-sent'() {
+    Exchange.prototype.untilUnparked = async () => {};
+  },
+
+  'renewal-not-urgent': () => setGetter(KeyCall.prototype, 'isUrgent', () => false),
 
   'backlog-resent'() {
     TrafficMeter.prototype.hasLeft = () => true;

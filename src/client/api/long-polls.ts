@@ -253,7 +253,8 @@ export class LongPolls {
   private timeoutOf({ options: { timeoutMs }, isLost }: Request, nowMs: number): number {
     if (timeoutMs !== undefined) return timeoutMs;
     if (isLost) return probeTimeoutMs;
-    const isUnheard = !this.hasHeard && this.unheardLosses >= maxUnheardLosses;
+    // One delayed response makes the client deaf, and then only the timeout reveals a lost request.
+    const isUnheard = this.isDeaf || (!this.hasHeard && this.unheardLosses >= maxUnheardLosses);
     return isUnheard ? unheardTimeoutMs : Math.ceil(2 * commonEndMs - (nowMs % commonEndMs));
   }
 

@@ -361,13 +361,19 @@ export class LongPolls {
     }
     const nowMs = this.clock.nowMs();
     for (const attempt of this.attempts.values()) {
-      if (nowMs < attempt.endsMs) continue;
+      if (nowMs < this.endOf(attempt)) continue;
       this.forget(attempt);
       lost.push(attempt);
     }
     const left = lost.filter(isMissed);
     for (const { request } of left) this.noteLost(request);
     if (left.length > 0) void this.nodes.doubt().then(() => this.sendAgain(left));
+  }
+
+  /** An attempt from before the client became deaf has a long timeout, and no heartbeat would show its loss. */
+  private endOf({ request, sentMs, endsMs }: Attempt): number {
+    const isUnwatched = this.isDeaf && request.options.timeoutMs === undefined;
+    return isUnwatched ? Math.min(endsMs, sentMs + unheardTimeoutMs + graceMs) : endsMs;
   }
 
   private sendAgain(lost: readonly Attempt[]): void {

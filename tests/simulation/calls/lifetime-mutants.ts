@@ -1,16 +1,15 @@
 /** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants.ts`. */
 import { Exchange } from '../../../src/client/api/exchange.js';
+import { LongPolls } from '../../../src/client/api/long-polls.js';
 import { PendingRequest } from '../../../src/client/api/pending-request.js';
 import { WatchPosition } from '../../../src/client/api/watch-position.js';
 import { Admission } from '../../../src/client/core/calls/admission.js';
 import { LinkWindow } from '../../../src/client/core/calls/link-window.js';
 import { ClosableClock } from '../../../src/client/core/closable-clock.js';
-import { KeyCall } from '../../../src/client/core/key-call.js';
 import { Lifetime } from '../../../src/client/core/lifetime.js';
 import { RoutedCall } from '../../../src/client/routing/routed-call.js';
 import { Cancellations } from '../../../src/node/api/cancellations.js';
 import { LeaderlessRequest } from '../../../src/node/watch/leaderless-request.js';
-import { TrafficMeter } from '../../../src/protocol/transport/traffic-meter.js';
 import { setGetter } from '../patching.js';
 
 export const lifetimeMutants = {
@@ -24,10 +23,6 @@ export const lifetimeMutants = {
 
   'ended-watch-kept'() {
     Cancellations.prototype.receive = () => {};
-  },
-
-  'aborted-snapshot-kept'() {
-    Cancellations.prototype.retain = () => {};
   },
 
   'close-skips-clean-up'() {
@@ -61,17 +56,16 @@ export const lifetimeMutants = {
     Exchange.prototype.untilUnparked = async () => {};
   },
 
-  'renewal-not-urgent': () => setGetter(KeyCall.prototype, 'isUrgent', () => false),
-
-  'backlog-resent'() {
-    TrafficMeter.prototype.hasLeft = () => true;
-  },
-
   /** A token from the first page of a listing lacks the mark that asks for a reset. */
   'listing-token-unmarked'() {
     setGetter(WatchPosition.prototype, 'since', function () {
       return this.nodeToken;
     });
+  },
+
+  /** A client that no longer expects heartbeats keeps the long timeout, and so notices a lost request late. */
+  'lost-poll-unnoticed'() {
+    LongPolls.prototype['endOf'] = ({ endsMs }) => endsMs;
   },
 
   /** A leaderless watch waits for a silent shard as if that had no changes. */

@@ -158,11 +158,11 @@ async function shardDown(stage: Stage): Promise<void> {
   const undo = silence(context, shard);
   if (sdk !== undefined) {
     const keys = numbered('web.cold.', 2000);
-    const stuck = keys.filter((key) => isIn(shard, key)).slice(0, sdk.maxInFlight + 20);
+    const stuck = keys.filter((key) => isIn(shard, key)).slice(0, Math.min(2 * sdk.maxInFlight + 20, 400));
     const flood = (): Promise<unknown> =>
       world.chance(0.3)
         ? sdk.calls.putMany('sharded', stuck.slice(0, sdk.maxInFlight), {})
-        : Promise.all(stuck.map((key) => sdk.calls.get({ bucket: 'sharded', key }, {})));
+        : Promise.all(stuck.map((key) => sdk.calls.modify({ bucket: 'sharded', key })));
     const healthyKey = keys.find((key) => !isIn(shard, key)) as string;
     await Promise.all([expectService(context, sdk, healthyKey, flood), expectNotCurrent(stage, ['sharded'])]);
   }

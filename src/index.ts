@@ -61,7 +61,7 @@ export type {
   WriteOptions,
 } from './client/core/index.js';
 export { consistencies } from './client/core/index.js';
-export { connectClient, type GivenOptions, type Submit } from './client/direct/index.js';
+export { connectClient, type Submit } from './client/direct/index.js';
 export type { Elected, Held, KeptLease } from './client/locks/index.js';
 export * from './client/sdk/index.js';
 export { type Bus, connectNats, type Lane, type NatsClient, type NatsOptions } from './protocol/transport/index.js';

@@ -176,6 +176,23 @@ test(
 );
 
 test(
+  'an aborted write that the node has left unexecuted fails no earlier call of its batch',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    let batches = 0;
+    const { get, put, append, all, answerFirstHeld } = connect(s, (_, isKeyBatch) =>
+      isKeyBatch && batches++ === 0 ? 'held' : 'delivered',
+    );
+    const controller = new AbortController();
+    const calls = [put('a'), get(), append('b'), get(), put('x', { [abortSignal]: controller.signal } as WriteOptions)];
+    await s.run(200);
+    controller.abort();
+    answerFirstHeld([{ revision: 1, value: Buffer.from('a') }]);
+    t.deepEqual(await all(calls), ['ok', 'a', 'ok', 'ab', 'CLOSED unknown']);
+  }),
+);
+
+test(
   'a resent write is not acknowledged once a later read has missed it',
   clusterScenario(small, async (t, s) => {
     await begin(s);

@@ -11,23 +11,6 @@ import { servedNames } from './surface/served-names.js';
 const missing = (released: Names, present: Names = []): Names =>
   [...new Set(released)].filter((name) => !present.includes(name));
 
-/**
- * Members of internal classes that 0.3 exports as types only. No program can construct or obtain an instance: they are
- * mentioned only by the parameter of the constructor of `Snapshots`.
- */
-const unreachable: Names = [
-  'BucketNames.refuse',
-  'BucketNamesParts.routes.allLinks.index',
-  'LevelParts.routes.allLinks.index',
-  'LevelWait.onceKnown',
-  'LevelWait.untilAllKnow',
-  'RoutingTable.allLinks.index',
-  'SnapshotsParts.buckets.refuse',
-  'SnapshotsParts.levels.onceKnown',
-  'SnapshotsParts.levels.untilAllKnow',
-  'SnapshotsParts.routes.allLinks.index',
-].map((member) => `${member}: removed`);
-
 const present = await presentBuild();
 const presentEntries = await entryPointsOf(present);
 const presentNames = { ...(await describedNames(present)), ...(await servedNames(present)) };
@@ -52,7 +35,7 @@ for (const release of releases) {
     for (const [at, [name]] of entries.entries()) {
       const verdict = verdicts[at];
       t.ok(verdict?.comparedExports, `${verdict?.comparedExports} declarations of ${name}`);
-      t.same(verdict && missing(verdict.breaks, unreachable), [], 'all of them are compatible');
+      t.same(verdict?.breaks, [], 'all of them are compatible');
     }
   });
 }

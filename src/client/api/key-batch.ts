@@ -57,6 +57,8 @@ export class KeyBatch implements Carrier, AttemptHandler {
   private bestEffortSteps = 0;
   /** The subjects that NATS has denied, or on which no node listens. */
   private readonly unusable = new Set<string>();
+  /** The number of each request's attempts that a node may execute. It can still fall after the call has ended. */
+  private readonly executable = new Map<PendingRequest, number>();
 
   constructor(
     private readonly deps: AutoBatcherDeps,
@@ -100,8 +102,13 @@ export class KeyBatch implements Carrier, AttemptHandler {
         pending.carrier = { take: (_, atMs) => exchange.sendAlone(pending, atMs), onSettled: () => this.take() };
     } else if (step !== undefined && step.requests.length > alone.length && this.publish(step, isSupported, nowMs))
       return;
+    this.countAttempt(alone, 1);
     for (const pending of alone) exchange.sendAlone(pending, nowMs);
   };
+
+  private countAttempt(requests: readonly PendingRequest[], change: 1 | -1): void {
+    for (const pending of requests) this.executable.set(pending, (this.executable.get(pending) ?? 0) + change);
+  }
 
   /** Keeps invariant 2. A write with a request id that may have been executed is deduplicated, so it cannot move. */
   private failOvertaken(): void {
@@ -119,7 +126,8 @@ export class KeyBatch implements Carrier, AttemptHandler {
         this.deps.exchange.fail(pending, pending.refusal ?? new RingraftError('BUSY', message));
       }
       isLaterDecided ||= pending.isDecided;
-      isLaterWritten ||= isWrite(pending) && (pending.isDecided || pending.happened === 'unknown');
+      const mayLand = pending.happened === 'unknown' && this.executable.get(pending) !== 0;
+      isLaterWritten ||= isWrite(pending) && (pending.isDecided || mayLand);
     }
   }
 
@@ -193,6 +201,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
       if (!isRingraftError(error)) throw error;
       return false;
     }
+    this.countAttempt(requests, 1);
     for (const pending of requests.slice(0, requests.findLastIndex(isWrite))) pending.isRepeatable &&= isWrite(pending);
     return true;
   }
@@ -206,6 +215,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
       if (results.some(({ error }) => !error)) exchange.noteDelay(attempt);
       results.forEach((result, at) => void takeResult(exchange, attempt, at, result));
       // The node has not executed the operations whose results might not have fitted.
+      this.countAttempt(requests.slice(results.length), -1);
       for (const pending of attempt.awaiting) exchange.redirect(pending);
       this.failOvertaken();
       return false;
@@ -213,6 +223,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
     const why = `${results.length} results for ${requests.length} operations`;
     const error = response instanceof RingraftError ? response : senseless(subject, why, true);
     const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
+    if (error.happened === 'no') this.countAttempt(requests, -1);
     if (isUnsupported) this.place.keyBatchesDueMs = clock.nowMs() + unsupportedMs;
     for (const pending of attempt.awaiting) {
       if (isUnsupported) exchange.redirect(pending);
@@ -229,6 +240,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
     const own = `${prefix}.${name}.${bucket}`;
     const ownWithKey = `${own}.${operation.key.toString()}`;
     const isOwn = subject === own || subject === ownWithKey;
+    if (error.happened === 'no') this.countAttempt(requests, -1);
     if (error.code !== 'DENIED') {
       // Nodes of release 0.1 do not listen on `txn`, and another NATS account may import only some subjects.
       if (!isOwn) this.unusable.add(subject);

@@ -1,3 +1,3 @@
 /** The client of programs that may reach the nodes' internal subjects. */
 export { connectClient, connectCopyingClient } from './client.js';
-export type { GivenOptions, Submit } from './released-types.js';
+export type { Submit } from './released-types.js';

@@ -1,7 +1,4 @@
 /** Types that release 0.3 exports and that the public API no longer mentions. Programs may still import them. */
 import type { Operation, OperationResult } from '../../protocol/wire/index.js';
-import type { ReadOptions, WriteOptions } from '../core/index.js';
-
-export type GivenOptions = (ReadOptions & WriteOptions) | null;
 
 export type Submit = (operation: Operation, timeoutMs: number) => Promise<OperationResult>;

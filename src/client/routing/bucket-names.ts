@@ -29,6 +29,9 @@ export type BucketNamesParts = {
 };
 
 export class BucketNames {
+  /** @deprecated Only declared, because release 0.3 exported the type of this internal class. */
+  declare refuse: <T>(bucket: MapBucket, refusal: unknown, attempt: (next: MapBucket) => Promise<T>) => Promise<T>;
+
   constructor(private readonly parts: BucketNamesParts) {}
 
   /** Looks the bucket up in the cached map only. */

@@ -4,11 +4,16 @@
  * refused below their levels.
  */
 import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../base/index.js';
-import { type ClusterMap, levelOf, type Operation, OperationKind } from '../../protocol/wire/index.js';
+import {
+  type ClusterMap,
+  levelOf,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+} from '../../protocol/wire/index.js';
 import type { Method, ReadOptions, WriteOptions } from '../core/index.js';
 import type { MapSource } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
-import type { Submit } from './transactions/steps.js';
 
 /**
  * Maximum wait for the feature level to rise. A new cluster reaches its level shortly after it accepts writes. A
@@ -19,7 +24,7 @@ const lookEveryMs = 100;
 
 export type LevelParts = { readonly clock: Clock; readonly maps: MapSource; readonly routes: RoutingTable };
 
-type GivenOptions = (ReadOptions & WriteOptions) | null;
+export type GivenOptions = (ReadOptions & WriteOptions) | null;
 
 const isAboutVersions = (kind: OperationKind, options: GivenOptions): boolean =>
   kind === OperationKind.History || options?.revision !== undefined || options?.purge === true;
@@ -51,18 +56,26 @@ export function lacksLevel(what: string, needed: Feature, level: number): Ringra
 }
 
 export class LevelWait {
+  /** @deprecated Only declared, because release 0.3 exported the type of this internal class. */
+  declare untilAllKnow: (
+    calls: Iterable<{ readonly method: Pick<Method<unknown>, 'kind'>; readonly options?: GivenOptions | undefined }>,
+    timeoutMs: number,
+  ) => Promise<void>;
   private wasInVain = false;
 
   constructor(private readonly parts: LevelParts) {}
 
   /**
-   * @internal Wraps `submit` for a caller that knows that all nodes have the feature, although the cached map may not
+   * Wraps `submit` for a caller that knows that all nodes have the feature, although the cached map may not
    * show it yet.
    */
-  onceKnown(wanted: Feature, submit: Submit): Submit {
-    return async (operation, timeoutMs, scope) => {
+  onceKnown<Rest extends unknown[] = []>(
+    wanted: Feature,
+    submit: (operation: Operation, timeoutMs: number, ...rest: Rest) => Promise<OperationResult>,
+  ): typeof submit {
+    return async (operation, timeoutMs, ...rest) => {
       if (!supports(levelOf(this.parts.routes.map), wanted)) await this.until(wanted, timeoutMs);
-      return submit(operation, timeoutMs, scope);
+      return submit(operation, timeoutMs, ...rest);
     };
   }
 

@@ -36,10 +36,11 @@ export function bindSteps(parts: BoundStepsParts): BoundSteps {
   const checkHistory = (): void => {
     if (routes.generation !== generation) throw errorOfLostHistory('no');
   };
-  const submit = levels.onceKnown('transactions', (operation, timeoutMs, scope) => {
+  const inHistory: Submit = (operation, timeoutMs, scope) => {
     checkHistory();
     return lead(operation, timeoutMs, scope);
-  });
+  };
+  const submit = levels.onceKnown('transactions', inHistory);
   const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
   const checks = new UniqueChecks({ routes, lookUps: new ValueLookups({ clock, routes, scans, submit }), submit });
   const unique = new UniqueWrites({ clock, random, maps, checks, coordinator, checkHistory, checkOpen });

@@ -7,6 +7,7 @@ import { Kvm as NatsKvm } from '@nats-io/kv';
 import { connect, headers } from '@nats-io/transport-node';
 import t from '#tap';
 import { type KV, type KvEntry, Kvm, type KvWatchOptions } from '../../src/client/nats-kv/index.js';
+import { connect as connectStore } from '../../src/client/sdk/index.js';
 import { startJetStream } from '../support/jetstream-comparison/servers.js';
 import { collect } from '../support/kv-checks.js';
 import { readyCluster } from '../support/ready-cluster.js';
@@ -265,6 +266,46 @@ for (const ordered of [false, true]) {
     t.equal((await kv.get('fenced'))?.string(), 'later');
   });
 }
+
+const admin = await cluster.client(timeout);
+
+async function commits(): Promise<number> {
+  const { map } = await admin.map();
+  const statuses = await Promise.all(map.nodes.map(({ id }) => admin.nodeStatus(id)));
+  return statuses.flatMap(({ shards }) => shards).reduce((sum, { commitIndex }) => sum + commitIndex, 0);
+}
+
+const dated = (entry: KvEntry | null): string => `${brief(entry)} ${entry?.string()} ${entry?.created.getTime()}`;
+
+t.test('un-awaited writes and gets of an ordered key take few commits, and each get sees its version', async (t) => {
+  const kv = await kvm.create('pairs', { ordered: true, history: 64, timeout });
+  const write = (at: number) => (at % 7 === 6 ? kv.delete('k') : kv.put('k', `${at}`));
+  const before = await commits();
+  const pairs = await Promise.all(Array.from({ length: 1000 }, (_, at) => Promise.all([write(at), kv.get('k')])));
+  const count = (await commits()) - before;
+  t.ok(count < 30, `${count} commits`);
+  t.ok(pairs.every(([, entry], at) => entry?.revision === at + 1 && entry.string() === (at % 7 === 6 ? '' : `${at}`)));
+  t.same(
+    pairs.slice(-64).map(([, entry]) => dated(entry)),
+    (await collect(kv.history())).map(dated),
+  );
+
+  for (const last of [() => kv.purge('k'), () => kv.purge('k', { ttl: '1h' }), () => kv.create('k', 'new')]) {
+    const results = await Promise.all([kv.delete('k'), kv.get('k'), kv.delete('k'), last(), kv.get('k')]);
+    t.equal(dated(results[4]), dated(await kv.get('k')));
+  }
+});
+
+t.test('gets between writes keep their times after an ordered bucket has got a unique index', async (t) => {
+  const kv = await kvm.create('unique', { ordered: true, history: 5, timeout });
+  const burst = (values: number[]) => Promise.all(values.map((id) => Promise.all([kv.put('k', `${id}`), kv.get('k')])));
+  await burst([1, 2, 3]);
+  const store = await connectStore({ config: cluster.configPath, servers: [cluster.nats.url], timeout });
+  t.teardown(() => store.close());
+  await store.admin.createIndex('unique', 'id', '$', { unique: true });
+  const entries = (await burst([4, 5, 6, 7, 8])).map(([, entry]) => dated(entry));
+  t.same(entries, (await collect(kv.history())).map(dated));
+});
 
 t.test('a raw batch does only what its subject permits, and a malformed one nothing', async (t) => {
   const kv = await kvm.create('raw', { timeout });

@@ -20,6 +20,7 @@ import {
   type RawWriteResult,
   rawBatchHeader,
   requestHeaders,
+  writeTimesHeader,
 } from '../../protocol/wire/index.js';
 import type { BucketBinding } from './bucket-binding.js';
 import { errorOf, isMissingKey, isPublishDenied } from './errors.js';
@@ -56,6 +57,8 @@ export class KeyTurn {
   private kind: BucketKind | undefined;
   /** What a get would return at this point of the turn, if that is known. */
   private current: Answer | null | undefined;
+  /** Learned in each turn, because a new unique index ends it. */
+  private hasWriteTimes = false;
   private needsFence = false;
   /** Whether puts and deletes may share a batch, which takes the subject of transactions. */
   private mayMix = true;
@@ -131,9 +134,10 @@ export class KeyTurn {
     return batch.length > 1 ? this.sendBatch(batch) : this.sendOne(first);
   }
 
-  /** A get in an ordered bucket also reports the time of the write, which the write's response lacks. */
+  /** A get in an ordered bucket also reports the time of the write. */
   private isDerivable(call: KvCall): boolean {
-    return !call.isWrite && !this.kind?.isOrdered && !hasOption(call, requestHeaders.atRevision);
+    const lacksTime = this.kind?.isOrdered && !this.hasWriteTimes;
+    return !call.isWrite && !lacksTime && !hasOption(call, requestHeaders.atRevision);
   }
 
   /** The writes that fit one request, and the gets between them that need none. */
@@ -177,7 +181,7 @@ export class KeyTurn {
 
   private async sendTogether(calls: readonly KvCall[]): Promise<void> {
     await Promise.all(calls.map((call) => this.sendOne(call)));
-    this.current = undefined;
+    if (calls.length > 1 || !this.isDerivable(calls[0] as KvCall)) this.current = undefined;
   }
 
   private async sendOne(call: KvCall): Promise<void> {
@@ -232,17 +236,30 @@ export class KeyTurn {
       if (call !== writes[at]) continue;
       const result = results[at++] as RawWriteResult;
       if ('error' in result) this.fail(call, errorOf(result.error));
-      else this.succeed(call, { data: emptyBytes, headers: new Map([[answerHeaders.revision, `${result.revision}`]]) });
+      else {
+        const headers = new Map<string, string>([[answerHeaders.revision, `${result.revision}`]]);
+        if (call.request.markers !== undefined) headers.set(markerHeaders.writtenAtMs, `${result.writtenAtMs ?? 0}`);
+        this.succeed(call, { data: emptyBytes, headers });
+      }
     }
   }
 
   private succeed(call: KvCall, response: Answer | null): void {
-    const { operation, payload } = call.request;
+    this.hasWriteTimes ||= response?.headers.has(writeTimesHeader) === true;
     if (this.calls.length > 1 && this.isDerivable(call)) this.current = copyOf(response);
-    else if (call.isWrite && this.current !== undefined)
-      this.current = operation === 'put' && response !== null ? { ...response, data: payload } : null;
+    else if (call.isWrite && this.current !== undefined) this.current = this.readAfter(call, response as Answer);
     if (call.needsFence) this.needsFence = false;
     call.succeed(response);
+  }
+
+  /** What a get would return directly after the write, if its response tells. */
+  private readAfter(write: KvCall, response: Answer): Answer | null | undefined {
+    const { operation, payload } = write.request;
+    if (!this.kind?.isOrdered) return operation === 'put' ? { ...response, data: payload } : null;
+    if (!response.headers.has(markerHeaders.writtenAtMs)) return undefined;
+    const headers = new Map(response.headers).set(markerHeaders.op, operation);
+    if (hasOption(write, requestHeaders.purge)) headers.set(markerHeaders.marker, 'purge');
+    return { data: payload, headers };
   }
 
   private fail(call: KvCall, error: unknown): void {

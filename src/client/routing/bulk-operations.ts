@@ -12,7 +12,6 @@ import {
   type Method,
   methods,
   noOptions,
-  type PutResult,
   placedIn,
   type Settled,
   type TraceSource,
@@ -54,13 +53,15 @@ export class OperationCall<Result = unknown> extends KeyCall {
   }
 }
 
+const unconvertedWrite: Method<OperationResult> = { ...methods.put, convert: (result) => result };
+
 export class BulkOperations {
   constructor(private readonly deps: BulkOperationsDeps) {}
 
   /** Runs one placed write, in the order that an application's client has given it. */
-  runOrdered(bucket: MapBucket, operation: Operation, order: CallOrder, timeoutMs: number): Promise<PutResult> {
+  runOrdered(bucket: MapBucket, operation: Operation, order: CallOrder, timeoutMs: number): Promise<OperationResult> {
     return new Promise((onResult, onError) => {
-      const call = new OperationCall(methods.put, bucket, operation, timeoutMs, { onResult, onError });
+      const call = new OperationCall(unconvertedWrite, bucket, operation, timeoutMs, { onResult, onError });
       this.deps.submit(Object.assign(call, order));
     });
   }

@@ -119,11 +119,23 @@ export class OrderedCalls {
 
   /** Writes a value, or a marker whether or not the key exists. Returns the revision. */
   async write(bucket: MapBucket, key: Key, what: Buffer | Mark, options: OrderedWriteOptions): Promise<number> {
+    return (await this.writeVersion(bucket, key, what, options)).revision;
+  }
+
+  /** Like `write`. The time is 0 for a write without a call order, or with a uniqueness check. */
+  async writeVersion(
+    bucket: MapBucket,
+    key: Key,
+    what: Buffer | Mark,
+    options: OrderedWriteOptions,
+  ): Promise<Pick<Version, 'revision' | 'writtenAtMs'>> {
     const operation = orderedWriteOperation(bucket, key, what, options);
     const { bulk, submit } = this.parts;
     const { timeoutMs = this.parts.timeoutMs, [callOrder]: order } = options;
-    return (await (order ? bulk.runOrdered(bucket, operation, order, timeoutMs) : submit(operation, timeoutMs)))
-      .revision;
+    const { revision, number } = await (order
+      ? bulk.runOrdered(bucket, operation, order, timeoutMs)
+      : submit(operation, timeoutMs));
+    return { revision, writtenAtMs: number };
   }
 
   /** Returns the number of dropped versions for each key. */

@@ -16,6 +16,7 @@ import {
   markerWords,
   missingKeyMessage,
   type Version,
+  writeTimesHeader,
 } from '../../protocol/wire/index.js';
 import type { Serving } from './endpoint.js';
 import { badRequest, type Fields } from './fields.js';
@@ -85,11 +86,13 @@ async function read(serving: Serving, bucket: MapBucket, request: MarkedRequest)
   const version = await visibleVersion(serving, bucket, request);
   if (version === undefined) return undefined;
   const marker = markerWords[version.mark ?? Mark.Plain];
+  const hasWriteTimes = serving.keepsCallOrder() && !bucket.indexes?.some(({ unique }) => unique !== undefined);
   const headers = {
     [answerHeaders.revision]: String(version.revision),
     [markerHeaders.op]: changeWords[version.kind],
     [markerHeaders.writtenAtMs]: String(version.writtenAtMs),
     ...(marker && { [markerHeaders.marker]: marker }),
+    ...(hasWriteTimes && { [writeTimesHeader]: 'true' }),
   };
   return { payload: version.value, headers };
 }
@@ -116,11 +119,15 @@ async function dropVersions(
   return calls.trimKey(bucket, { key, below: Math.min(below, revision + 1) }, timeoutMs);
 }
 
-/** Submits the write before it returns, and resolves with its revision. */
-export function writeMarked(client: RingraftClient, bucket: MapBucket, request: MarkedRequest): Promise<number> {
+/** Submits the write before it returns. */
+export function writeMarked(
+  client: RingraftClient,
+  bucket: MapBucket,
+  request: MarkedRequest,
+): Promise<Pick<Version, 'revision' | 'writtenAtMs'>> {
   const { purge, ...options } = request.options;
   const mark = request.isTransient ? Mark.Transient : purge === true ? Mark.Purge : Mark.Plain;
-  return orderedCallsOf(client).write(bucket, request.key, request.value ?? mark, options);
+  return orderedCallsOf(client).writeVersion(bucket, request.key, request.value ?? mark, options);
 }
 
 async function write(serving: Serving, bucket: MapBucket, request: MarkedRequest): Promise<Answer> {
@@ -129,7 +136,7 @@ async function write(serving: Serving, bucket: MapBucket, request: MarkedRequest
     const count = await dropVersions(serving, bucket, request, dropBelow);
     return { payload: Buffer.from(String(count)), headers: {} };
   }
-  const revision = await writeMarked(serving.client, bucket, request);
+  const { revision } = await writeMarked(serving.client, bucket, request);
   return { payload: emptyBytes, headers: { [answerHeaders.revision]: String(revision) } };
 }
 

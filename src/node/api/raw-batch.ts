@@ -28,8 +28,8 @@ import { afterWaiting } from './queue-time.js';
 import { RawRequest } from './raw-request.js';
 import { type Answer, errorFields } from './response.js';
 
-/** Submits the write before it returns, and resolves with its revision. */
-type Start = (client: RingraftClient, bucket: MapBucket) => Promise<number>;
+/** Submits the write before it returns. */
+type Start = (client: RingraftClient, bucket: MapBucket) => Promise<RawWriteResult>;
 
 /** Throws BAD_REQUEST. */
 function prepareWrite(endpoint: string, { op, headers, payload }: RawWrite, fields: Fields): Start {
@@ -43,7 +43,7 @@ function prepareWrite(endpoint: string, { op, headers, payload }: RawWrite, fiel
   const options = { ...given, [callOrder]: parseOrder(headers[orderHeader] ?? '', 1)[0] };
   return async (client, bucket) => {
     if (marking === undefined || bucket.ordered !== true)
-      return ((await client.run(bucket.name, { ...parsed, options })).result as PutResult).revision;
+      return { revision: ((await client.run(bucket.name, { ...parsed, options })).result as PutResult).revision };
     const value = op === 'put' ? payload : undefined;
     return writeMarked(client, bucket, { ...marking, name: op, key: parsed.key as Buffer, value, options });
   };
@@ -65,7 +65,7 @@ async function run({ client, onLostWrite }: Serving, name: string, starts: reado
     return all;
   });
   const results = outcomes.map((outcome): RawWriteResult => {
-    if (!isRingraftError(outcome)) return { revision: outcome as number };
+    if (!isRingraftError(outcome)) return outcome as RawWriteResult;
     onLostWrite?.(outcome);
     return { error: errorFields(outcome) };
   });

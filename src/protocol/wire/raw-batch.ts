@@ -10,6 +10,9 @@ export const rawBatchHeader = 'Kv-Raw-Batch';
 /** In the raw response to `exists`: the cluster obeys `Ringraft-Order`, and all its nodes serve raw batches. */
 export const keepsOrderHeader = 'Ringraft-Keeps-Order';
 
+/** In the response to a `get` with markers: a raw batch reports the times of its writes. */
+export const writeTimesHeader = 'Ringraft-Write-Times';
+
 export const maxRawBatchWrites = 1000;
 
 /** What a single request would carry. */
@@ -20,7 +23,7 @@ export type RawWrite = {
 };
 
 /** The response is a JSON list with one of these for each write. */
-export type RawWriteResult = { readonly revision: number } | { readonly error: object };
+export type RawWriteResult = { readonly revision: number; readonly writtenAtMs?: number } | { readonly error: object };
 
 export function encodeRawBatch(writes: readonly RawWrite[]): Buffer {
   const list = writes.map(({ op, headers, payload }) => ({ op, headers, bytes: payload.length }));

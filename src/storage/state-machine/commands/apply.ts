@@ -13,7 +13,7 @@
  * 7. A command that is refused for its stamp or its call order does nothing and is not remembered, so its request id
  *    stays unused. A remembered outcome takes precedence over such a refusal.
  */
-import { assert, supports } from '../../../base/index.js';
+import { assert, isOrderedKey, supports } from '../../../base/index.js';
 import {
   type Barrier,
   type Command,
@@ -75,6 +75,12 @@ export type StepApplier = {
     readonly memory: EntryDeduplicator | undefined;
   }): Outcome;
 };
+
+/** With the time of its version in an ordered bucket, a caller knows what a read directly after its write would find. */
+function withWriteTime(shard: ShardState, { kind, key, callSequence }: Command, outcome: Outcome): Outcome {
+  if (callSequence === undefined || outcome.code !== okCode || !isOrderedKey(key)) return outcome;
+  return kind === CommandKind.Put || kind === CommandKind.Delete ? { ...outcome, number: shard.timeMs } : outcome;
+}
 
 export class Applier {
   readonly counters = { keyFencesEvicted: 0 };
@@ -183,7 +189,8 @@ export class Applier {
       const disorder = order.refusalOf(at);
       const decided =
         memory.recall(command) ?? refusal ?? (disorder && (memory.recallDecision(command, steps?.[at]) ?? disorder));
-      const outcome = decided ?? this.applyCommand(shard, command, lookedUp, steps?.[at], memory);
+      const outcome =
+        decided ?? withWriteTime(shard, command, this.applyCommand(shard, command, lookedUp, steps?.[at], memory));
       outcomes[at] = outcome;
       if (command.kind === CommandKind.Get) order.noteRead(outcome);
       const isFinal = outcome !== lockedOutcome && outcome !== scatteredOutcome;

@@ -13,7 +13,7 @@ export type Outcome = {
   readonly revision: number;
   /** For a delete or a touch, whether the key existed. Otherwise true if the mutation took effect. */
   readonly found: boolean;
-  /** The result of an increment, the length of the value after an append, or the expiry time that a read found. */
+  /** The result of an increment, the length after an append, the expiry time that a read found, or a write's time. */
   readonly number?: number;
   /** The key's old value, if the command returns it and took effect. */
   readonly oldValue?: Buffer;

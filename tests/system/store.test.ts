@@ -160,7 +160,8 @@ t.test('a caller can abort a call', async (t) => {
   const control = new AbortController();
   const waiting = plain.put('given-up', 'x', { signal: control.signal });
   control.abort();
-  t.match(await errorOf(waiting), { code: 'CLOSED', happened: 'unknown', mayRetry: false });
+  t.match(await errorOf(waiting), { code: 'CLOSED', happened: 'no' });
+  t.equal(await plain.get('given-up'), undefined, 'a write that was not yet sent stays unsent');
   const scanned = new AbortController();
   await plain.putMany([
     ['s1', ''],

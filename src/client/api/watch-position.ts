@@ -4,10 +4,12 @@
  * has reported. A resumed watch reads the page again and omits the marked changes.
  *
  * No token of a node covers the first page of a listing, since the node cannot tell which of its keys the watcher has.
- * There the token has the restart mark, and a watch that resumes from it begins with a reset.
+ * There the token has the restart mark, and a watch that resumes from it begins with a reset, unless the token also
+ * has the page mark and the new listing begins with the same keys.
  *
  *   since = node's token | [node's token] "." mark*
  *   mark  = digest of the key, digest of the version | `restartMark`, the padded reason of the reset
+ *         | `pageMark` and the padded number of the page's keys, their digest
  *
  * Invariants:
  * 1. A mark hides one version of one key. It is dropped once the node's token is past that version, or a full listing
@@ -26,6 +28,7 @@ const markPattern = new RegExp(`([\\w-]{${digestLength}})([\\w-]{${digestLength}
 
 /** It has the form of a key's digest, so that release 0.3 accepts the token. */
 const restartMark = 'restart'.padEnd(digestLength, '-');
+const pageMark = 'page--';
 /** The start of an ordered bucket. A node assumes that a watcher at this revision has no key. */
 const revisionZero = '0';
 
@@ -43,6 +46,11 @@ function digestOf(parts: readonly (Buffer | string)[]): string {
 const versionOf = ({ op, revision, value = Buffer.alloc(0), siblings = [] }: WatchedChange): string =>
   digestOf([op, String(revision), value, ...siblings]);
 
+const pageMarkOf = (changes: readonly WatchedChange[]): string =>
+  pageMark +
+  String(changes.length).padStart(digestLength - pageMark.length, '0') +
+  digestOf(changes.map(({ key }) => key));
+
 export class WatchPosition {
   private token: string | undefined;
   /** The digest of the reported version, by the digest of its key. */
@@ -54,6 +62,8 @@ export class WatchPosition {
   private isListing = false;
   /** Set while the token has the restart mark. */
   private restart: Reset | undefined;
+  /** The page mark, if the watcher has no key but those of the first page. Otherwise empty. */
+  private firstPage = '';
   private hasBegun = false;
   /** The reset that the watcher must get before the changes of the current page. */
   reset: Reset | undefined;
@@ -68,7 +78,12 @@ export class WatchPosition {
       throw new RingraftError('BAD_REQUEST', '"since" is no token of a watch', { fields: { option: 'since' } });
     }
     this.token = dot === 0 ? undefined : since.slice(0, dot);
-    for (const [, key = '', version = ''] of marks.matchAll(markPattern)) this.marks.set(key, version);
+    for (const [, key = '', version = ''] of marks.matchAll(markPattern)) {
+      if (key.startsWith(pageMark)) this.firstPage = key + version;
+      else this.marks.set(key, version);
+    }
+    // Release 0.3 promises a reset after an undecodable change in the first page.
+    if (dot === 0 && this.marks.size > 1) this.firstPage = '';
     const reason = resetReasonOf(this.marks.get(restartMark)?.replaceAll('-', ''));
     this.isListing = this.marks.delete(restartMark) || dot === 0;
     if (this.isListing) this.restart = resetFor(reason);
@@ -82,12 +97,17 @@ export class WatchPosition {
   get since(): string | undefined {
     const { token, marks, restart } = this;
     if (restart === undefined && (marks.size === 0 || (this.isCaughtUp && this.marksInPage.size === 0))) return token;
-    const last = restart === undefined ? '' : restartMark + (restart.reason ?? '').padEnd(digestLength, '-');
+    const last =
+      restart === undefined ? '' : this.firstPage + restartMark + (restart.reason ?? '').padEnd(digestLength, '-');
     return `${token ?? ''}.${[...marks].flat().join('')}${last}`;
   }
 
   /** Begins a page. Returns its changes without those that were reported before. */
   enter({ changes, isReset, resetReason }: ChangePage): readonly WatchedChange[] {
+    const listed = Number(this.firstPage.slice(pageMark.length, digestLength));
+    if (listed > 0 && !this.hasBegun && pageMarkOf(changes.slice(0, listed)) === this.firstPage)
+      this.restart = undefined;
+    this.firstPage = '';
     if (isReset) {
       // The old token may be valid at another node, which would not list the discarded keys again.
       this.token = undefined;
@@ -96,7 +116,10 @@ export class WatchPosition {
     }
     this.reset = isReset || !this.hasBegun ? this.restart : undefined;
     this.hasBegun = true;
-    if (changes.length > 0 && (this.token === undefined || this.token === revisionZero)) this.restart ??= {};
+    if (changes.length > 0 && this.restart === undefined && (this.token === undefined || this.token === revisionZero)) {
+      this.restart = {};
+      this.firstPage = pageMarkOf(changes);
+    }
     if (this.marks.size === 0) return changes;
     const keyed = changes.map((change) => ({ change, key: digestOf([change.key]) }));
     // A page of an ordered bucket can have several versions of a key. Those before the marked one were reported too.

@@ -113,7 +113,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
    * The resume token for the events yielded so far. Store it after handling an event, and pass it to a later watch to
    * continue there. The events of one page share a token, so some are repeated after a stop in the middle of a page. A
    * change that was reported as undecodable is not repeated. After a stop in the first page of the existing entries, the
-   * later watch begins with a `reset`.
+   * later watch may begin with a `reset`.
    */
   get since(): string | undefined {
     return this.position.since;

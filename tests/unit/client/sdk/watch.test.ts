@@ -77,7 +77,7 @@ test('a watch resumes from the token of an earlier one', async (t) => {
   keys.put('b', '2');
   const { events } = listen(bucket.watch({ prefix: 'a', since: first.since }));
   await clock.advance(100);
-  t.deepEqual(events, ['reset', 'a=2', 'caughtUp']);
+  t.deepEqual(events, ['a=2', 'caughtUp']);
 });
 
 test('the token of a response applies once all its events are delivered', async (t) => {
@@ -91,7 +91,8 @@ test('the token of a response applies once all its events are delivered', async 
     await clock.until(watch.next());
     tokens.push(watch.since);
   }
-  const restart = '.restart-----------------';
+  const [restart = ''] = tokens;
+  t.regex(restart, /^\.page--000002.{12}restart-+$/);
   t.deepEqual(tokens, [restart, restart, '1-2']);
 });
 

@@ -2,7 +2,7 @@
  * The simulation mode, features and faults that expose each mutant soonest. They only select among the runs that
  * ordinary seeds draw, so a mutant that is found here is within the reach of `npm run sim`.
  */
-import { type ClientKind, clientOf, type ScenarioKind, scenarioOf } from './calls/plan.js';
+import { type ClientKind, clientOf, hasSmallWindows, type ScenarioKind, scenarioOf } from './calls/plan.js';
 import type { SeededMutantName } from './mutants.js';
 import { snapshotDelayMsOf } from './retention.js';
 import { type Company, companyOf } from './split-load.js';
@@ -182,4 +182,23 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'listing-token-unmarked': calls('direct', 'healthy', ['watch']),
   'lost-poll-unnoticed': calls('application', 'faults', ['watch'], 'loss,lost-answers'),
   'silent-shard-unnoticed': calls('application', 'outage', ['isCurrent']),
+  'api-transactions-not-fenced': calls('application', 'episodes', ['order']),
+  'forwarded-batch-not-stopped': calls('application', 'episodes', ['order']),
+  'transaction-copies-race': calls('application', 'episodes', ['order']),
+  'fence-lost-in-split': calls('application', 'episodes', ['order']),
+  'fence-lost-in-restart': calls('application', 'episodes', ['order']),
+  'followers-not-withdrawn': calls('direct', 'episodes', ['order']),
+  'direct-batch-not-fenced': calls('direct', 'episodes', ['order']),
+  'api-batch-not-fenced': calls('application', 'episodes', ['order']),
+  'kv-batch-not-fenced': calls('kv', 'episodes', ['order']),
+  'overtaken-call-resent': calls('application', 'episodes', ['order']),
+  'duplicate-refused-as-not-done': calls('direct', 'episodes', ['happened']),
+  'stale-refusal-trusted': calls('application', 'episodes', ['happened']),
+  'unseen-snapshot-kept': calls('application', 'episodes', ['leftover']),
+  'lost-write-blocks-key': calls('application', 'episodes', ['starvation']),
+  'batch-shares-timeout': calls('kv', 'episodes', ['result']),
+  'renewals-not-urgent': calls('application', 'episodes', ['starvation']),
+  'operation-resent-into-backlog': calls('direct', 'episodes', ['resending']),
+  'request-resent-into-backlog': calls('application', 'episodes', ['resending']),
+  'stalled-requests-fill-node': { ...calls('limited', 'shard-down', ['starvation']), tries: (seed) => clientOf(seed) === 'limited' && hasSmallWindows(seed) },
 };

@@ -16,10 +16,17 @@ const controlLineBytes = 100;
 /** A pong follows the denials of earlier messages, which take as long. */
 const roundTripMs = 1;
 
+/** Decides when, and how often, a message is forwarded. */
+export type Gate = (payload: Buffer, forward: () => void) => void;
+export const openGate: Gate = (_, forward) => forward();
+
 export class ClientBus extends Endpoint {
   bytesPerMs = Number.POSITIVE_INFINITY;
   /** The share of messages in each direction that are held up behind the server, as on a stalled route, while later ones pass. */
   stragglers = 0;
+  /** These lie behind the server, so a flush does not wait for them. */
+  requestGate = openGate;
+  responseGate = openGate;
   publishedBytes = 0;
   onPublish: (subject: string, payload: Buffer) => void = () => {};
   /** The subject of each open subscription. */
@@ -42,7 +49,7 @@ export class ClientBus extends Endpoint {
   override subscribe(...[lane, subject, handler, options]: Parameters<Endpoint['subscribe']>): BusSubscription {
     const receive: typeof handler = (message) => {
       this.meter.onReceived(message.payload.length);
-      this.pass(() => {
+      this.pass(this.responseGate, message.payload, () => {
         if (this.subscriptions.has(subscription)) handler(message);
       });
     };
@@ -64,15 +71,15 @@ export class ClientBus extends Endpoint {
     const startMs = Math.max(this.backlogEndMs, world.nowMs);
     this.backlogEndMs = startMs + (payload.length + controlLineBytes) / this.bytesPerMs;
     world.at(this.backlogEndMs - world.nowMs, () => {
-      if (connections === this.connections) this.pass(() => super.publish(lane, subject, payload, options));
+      if (connections === this.connections) this.pass(this.requestGate, payload, () => super.publish(lane, subject, payload, options));
     });
     this.meter.onSent(payload.length);
   }
 
-  private pass(forward: () => void): void {
+  private pass(gate: Gate, payload: Buffer, forward: () => void): void {
     const { world } = this;
     if (world.chance(this.stragglers)) world.at(world.fraction() * world.pick([50, maxHeldMs, maxHeldMs]), forward);
-    else forward();
+    else gate(payload, forward);
   }
 
   /** The backlog is lost with the connection. */

@@ -66,11 +66,12 @@ export class Context {
     return world.chance(0.5) ? { timeout: 1 + Math.floor(this.delayMs()) } : { signal: this.abortedSoon() };
   }
 
-  /** Throws unless the call's own limits, a fault or `close` can explain the error. */
+  /** Throws unless the call's own signal or short timeout, a fault or `close` can explain the error. */
   excuse(what: string, error: unknown, { timeout, signal }: Limits = {}): undefined {
     if (!isRingraftError(error)) throw error;
     const isAboutRequest = ['DENIED', 'BAD_REQUEST', 'TOO_LARGE', 'CONFLICT', 'NOT_FOUND'].includes(error.code);
-    const hasCause = !this.isHealthy || this.isClosed || timeout !== undefined || signal?.aborted === true;
+    const isShort = timeout !== undefined && timeout < storeTimeoutMs;
+    const hasCause = !this.isHealthy || this.isClosed || isShort || signal?.aborted === true;
     if (hasCause && !isAboutRequest) return undefined;
     throw new Violation('result', `${what} fails without cause: ${error.code}, ${messageOf(error)}`);
   }

@@ -1,5 +1,5 @@
 /** Draws writes, each with its effect in the model. */
-import type { Context } from './context.js';
+import type { Context, Limits } from './context.js';
 import type { KeyState } from './key-model.js';
 import type { Intent, Target } from './ledger.js';
 
@@ -19,6 +19,17 @@ export function putIntent({ ledger, world }: Context, target: Target, padding = 
     });
   return { text: `put ${value}`, value, marker, effect: () => ({ value }) };
 }
+
+/** A call of which nothing is left to chance. `ringraft/kv` ignores what it has no option for. */
+export type ScriptedCall = {
+  readonly target: Target;
+  readonly limits: Limits;
+  /** Absent for a get. */
+  readonly put?: ReturnType<typeof putIntent>;
+  readonly hasRequestId?: boolean;
+  /** Makes the put a transaction that also writes these keys. */
+  readonly otherKeys?: readonly string[] | undefined;
+};
 
 export function appendIntent({ ledger }: Context): Intent & { marker: string } {
   const marker = `<${ledger.nextNumber()}>`;

@@ -17,6 +17,7 @@ import {
   isAppendable,
   isCounter,
   putIntent,
+  type ScriptedCall,
   shows,
   touchIntent,
 } from './intents.js';
@@ -42,6 +43,20 @@ export class KeyCalls {
   get(target: Target, limits = this.context.limits()): Promise<void> {
     const access = this.context.ledger.begin(target, { text: 'get' });
     return record(this.context, access, this.bucket(target.bucket).get(target.key, limits), { fits: shows, limits });
+  }
+
+  run({ target, limits, put, hasRequestId, otherKeys }: ScriptedCall): Promise<void> {
+    if (put === undefined) return this.get(target, limits);
+    const { context } = this;
+    const bucket = this.bucket(target.bucket);
+    const options = { ...limits, ...(hasRequestId && { requestId: `id-${context.ledger.nextNumber()}` }) };
+    const form = `${otherKeys ? ' in a transaction' : ''}${hasRequestId ? ` as ${options.requestId}` : ''}`;
+    const access = context.ledger.begin(target, { ...put, text: put.text + form });
+    if (otherKeys === undefined)
+      return record(context, access, bucket.put(target.key, put.value, options), { fits: hasRevision, limits });
+    const transaction = bucket.transaction();
+    for (const key of [target.key, ...otherKeys]) transaction.put(key, put.value);
+    return record(context, access, transaction.run(options), { fits: () => true, limits });
   }
 
   private write<Result>(target: Target, intent: Intent, send: Send<Result>, fits: Fits<Result>): Promise<void> {

@@ -4,7 +4,7 @@ import { Kvm } from '../../../src/client/nats-kv/index.js';
 import type { KV, NatsConnection, NatsHeaders } from '../../../src/client/nats-kv/types.js';
 import type { Endpoint } from '../network.js';
 import { type Context, storeTimeoutMs } from './context.js';
-import { conditional, deleteIntent, drawCondition, putIntent, shows } from './intents.js';
+import { conditional, deleteIntent, drawCondition, putIntent, type ScriptedCall, shows } from './intents.js';
 import type { Intent, Target } from './ledger.js';
 import { record } from './recording.js';
 
@@ -70,6 +70,15 @@ export class KvProgram {
       const kind = this.context.world.pick(['get', 'get', 'put', 'put', 'put', 'delete'] as const);
       this.context.spawn(kind, this[kind](this.buckets.get(target.bucket) as KV, target));
     }
+  }
+
+  run({ target, put, limits: { timeout } }: ScriptedCall): Promise<void> {
+    const kv = this.buckets.get(target.bucket) as KV;
+    if (put === undefined) return this.get(kv, target);
+    const limits = timeout === undefined ? {} : { timeout };
+    const access = this.context.ledger.begin(target, put);
+    const call = kv.put(target.key, put.value, limits).catch(rethrowCause);
+    return record(this.context, access, call, { fits: (revision, _, after) => revision === after.revision, limits });
   }
 
   private get(kv: KV, target: Target): Promise<void> {

@@ -1,4 +1,9 @@
 /** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants.ts`. */
+import { Attempts } from '../../../src/client/api/attempts.js';
+import { KeyCall } from '../../../src/client/core/key-call.js';
+import { KeyTurn } from '../../../src/client/nats-kv/key-turn.js';
+import { LinkBacklog } from '../../../src/client/routing/link-backlog.js';
+import { Admission as NodeAdmission } from '../../../src/node/api/admission.js';
 import { Exchange } from '../../../src/client/api/exchange.js';
 import { LongPolls } from '../../../src/client/api/long-polls.js';
 import { PendingRequest } from '../../../src/client/api/pending-request.js';
@@ -23,6 +28,37 @@ export const lifetimeMutants = {
 
   'ended-watch-kept'() {
     Cancellations.prototype.receive = () => {};
+  },
+
+  'unseen-snapshot-kept'() {
+    Cancellations.prototype.retain = () => {};
+  },
+
+  'lost-write-blocks-key'() {
+    Exchange.prototype['isLost'] = () => false;
+  },
+
+  /** A request of `ringraft/kv` ends at the earliest deadline of its calls. */
+  'batch-shares-timeout'() {
+    const nodeTimeMs = KeyTurn.prototype['nodeTimeMs'];
+    KeyTurn.prototype['nodeTimeMs'] = function (calls) {
+      return Math.min(...calls.map((call) => nodeTimeMs.call(this, [call])));
+    };
+  },
+
+  'stalled-requests-fill-node'() {
+    NodeAdmission.prototype['shedStalled'] = () => {};
+  },
+
+  'renewals-not-urgent': () => setGetter(KeyCall.prototype, 'isUrgent', () => false),
+
+  'operation-resent-into-backlog'() {
+    LinkBacklog.prototype.position = () => 0;
+    LinkBacklog.prototype.isDrained = () => true;
+  },
+
+  'request-resent-into-backlog'() {
+    Attempts.prototype.isSilent = () => true;
   },
 
   'close-skips-clean-up'() {

@@ -1,18 +1,27 @@
 /** Mutants that break the order of calls or their results; see `../mutants.ts`. */
 import { Denials } from '../../../src/client/api/denials.js';
+import { Exchange } from '../../../src/client/api/exchange.js';
+import { KeyBatch as ApiKeyBatch } from '../../../src/client/api/key-batch.js';
+import { TransactionCarrier } from '../../../src/client/api/transaction-carrier.js';
 import { AbandonedWrites } from '../../../src/client/core/calls/abandoned-writes.js';
 import { CallScheduler } from '../../../src/client/core/calls/scheduler.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
 import { KeyCall } from '../../../src/client/core/key-call.js';
 import { TogetherCall } from '../../../src/client/core/transactions/together-call.js';
 import { TransactionCall } from '../../../src/client/core/transactions/transaction-call.js';
+import { KeyTurn } from '../../../src/client/nats-kv/key-turn.js';
 import { KvCall } from '../../../src/client/nats-kv/kv-call.js';
+import { KeyBatch } from '../../../src/client/routing/key-batch.js';
+import { OperationChain } from '../../../src/client/routing/operation-chain.js';
 import { RoutedCall } from '../../../src/client/routing/routed-call.js';
 import { Coordinator } from '../../../src/client/routing/transactions/coordinator.js';
+import { ForwardedBatch } from '../../../src/client/routing/transactions/forwarded-batch.js';
 import { TransactionBatch } from '../../../src/client/routing/transactions/transaction-batch.js';
+import { TransactionCalls } from '../../../src/client/routing/transactions/transaction-calls.js';
 import { text } from '../../../src/client/sdk/codecs.js';
 import { KeyChain } from '../../../src/node/api/batch-items.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
+import { WriteRefusals } from '../../../src/node/multiraft/operations/write-refusals.js';
 import { CommandKind } from '../../../src/protocol/wire/index.js';
 import { EntryDeduplicator } from '../../../src/storage/state-machine/commands/entry-deduplicator.js';
 import { KeyFences } from '../../../src/storage/state-machine/sessions/key-fences.js';
@@ -42,12 +51,54 @@ export const orderMutants = {
     TransactionBatch.prototype['unfencedKeys'] = () => [];
   },
 
+  'api-transactions-not-fenced'() {
+    const due = TransactionCarrier.prototype['due'];
+    TransactionCarrier.prototype['due'] = function (subject) {
+      this['needsFence'] = false;
+      return due.call(this, subject);
+    };
+  },
+
+  'forwarded-batch-not-stopped'() {
+    ForwardedBatch.prototype['stopAt'] = () => {};
+  },
+
+  'transaction-copies-race'() {
+    TransactionCalls.prototype['waitForCopy'] = async () => {};
+  },
+
   'abandoned-write-forgotten'() {
     AbandonedWrites.prototype.precedes = () => false;
   },
 
   'fence-ignored'() {
     KeyFences.prototype.refuses = () => false;
+  },
+
+  'fence-lost-in-split'() {
+    KeyFences.prototype.copyTo = () => {};
+  },
+
+  'fence-lost-in-restart'() {
+    KeyFences.prototype.load = () => {};
+  },
+
+  /** The rest of a chain goes ahead of a call that has to leave it. */
+  'followers-not-withdrawn'() {
+    KeyBatch.prototype['withdrawFollowers'] = () => {};
+  },
+
+  /** The next three send the rest of a batch without a fence after one of its writes was given up. */
+  'direct-batch-not-fenced'() {
+    OperationChain.prototype.awaitsFence = () => false;
+  },
+
+  'api-batch-not-fenced'() {
+    ApiKeyBatch.prototype.onSettled = ApiKeyBatch.prototype.take;
+  },
+
+  'kv-batch-not-fenced'() {
+    KeyTurn.prototype['fail'] = (call, error) => call.failWith(error);
   },
 
   /** A shard applies an operation of a batch although the one before it was not decided. */
@@ -67,6 +118,10 @@ export const orderMutants = {
     };
   },
 
+  'overtaken-call-resent'() {
+    ApiKeyBatch.prototype['failOvertaken'] = () => {};
+  },
+
   /** A node starts the operations of a key's batch independently. */
   'key-batch-unordered'() {
     const { run } = KeyChain.prototype;
@@ -75,11 +130,27 @@ export const orderMutants = {
     };
   },
 
+  'duplicate-refused-as-not-done'() {
+    WriteRefusals.prototype['decide'] = function (_group, refusal) {
+      this['send'](refusal, false);
+    };
+  },
+
   'aborted-write-not-done'() {
     const { cancel } = RoutedCall.prototype;
     RoutedCall.prototype.cancel = function () {
       cancel.call(this);
       return 'no';
+    };
+  },
+
+  /** The refusal of an earlier attempt is taken for that of the last one. */
+  'stale-refusal-trusted'() {
+    const { onRefusal } = Exchange.prototype;
+    Exchange.prototype.onRefusal = function (pending, attempt, error) {
+      pending.awaited = attempt.number;
+      pending.isUncertain = false;
+      onRefusal.call(this, pending, attempt, error);
     };
   },
 

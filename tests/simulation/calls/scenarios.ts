@@ -1,27 +1,14 @@
 /** The conditions under which a program runs, with the checks that hold only under each of them. */
 import { messageOf } from '../../../src/base/index.js';
 import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
-import { ringHash } from '../../../src/protocol/ring/index.js';
-import type { MapShard } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checks.js';
-import type { Fault } from '../faults.js';
-import type { Undo } from '../patching.js';
 import { Program } from '../store/program.js';
-import { type ClientBus, maxHeldMs } from './client-process.js';
+import { maxHeldMs } from './client-process.js';
 import type { Context } from './context.js';
-import type { Target } from './ledger.js';
-import type { ScenarioKind } from './plan.js';
+import { episodes } from './episodes.js';
+import { hasSmallWindows, type ScenarioKind, smallWindow } from './plan.js';
+import { isIn, type Stage, silence, untilNoLeader } from './stage.js';
 import { numbered, type StoreProgram } from './store-program.js';
-
-export type Stage = {
-  readonly context: Context;
-  readonly bus: ClientBus;
-  /** Makes one call for each target, in one turn. */
-  readonly call: (targets: readonly Target[]) => void;
-  /** Undefined for `ringraft/kv`. */
-  readonly sdk: StoreProgram | undefined;
-  readonly faults: readonly Fault[];
-};
 
 export const faultsMs = 4000;
 /** 2 Mbit/s. */
@@ -66,22 +53,6 @@ async function contend({ context }: Stage, forMs: number): Promise<void> {
       });
     },
   );
-}
-
-const isIn = ({ arcStart, arcEnd }: MapShard, key: string): boolean => {
-  const position = ringHash(Buffer.from(key));
-  return position >= arcStart && position < arcEnd;
-};
-
-/** Makes the replicas of one shard deaf to each other, while their nodes serve the other shards. */
-function silence({ site }: Context, { id }: MapShard): Undo {
-  site.trace('fault', `shard ${id} is down`);
-  const groups = site.cluster.nodes.flatMap(({ host }) => [...(host?.replicas() ?? [])]);
-  const rafts = groups.filter(({ shardId }) => shardId === id).map(({ raft }) => raft);
-  for (const raft of rafts) raft.step = () => {};
-  return () => {
-    for (const raft of rafts) Reflect.deleteProperty(raft, 'step');
-  };
 }
 
 /** Checks that calls on `key` are served, and that a lock in its shard is kept, while `work` runs. */
@@ -157,8 +128,11 @@ async function shardDown(stage: Stage): Promise<void> {
   context.isHealthy = false;
   const undo = silence(context, shard);
   if (sdk !== undefined) {
+    // A node frees its window only once it knows that the shard is down.
+    if (hasSmallWindows(world.seed)) await untilNoLeader(context, shard);
+    const maxStuck = hasSmallWindows(world.seed) ? 4 * smallWindow : 400;
     const keys = numbered('web.cold.', 2000);
-    const stuck = keys.filter((key) => isIn(shard, key)).slice(0, Math.min(2 * sdk.maxInFlight + 20, 400));
+    const stuck = keys.filter((key) => isIn(shard, key)).slice(0, Math.min(2 * sdk.maxInFlight + 20, maxStuck));
     const flood = (): Promise<unknown> =>
       world.chance(0.3)
         ? sdk.calls.putMany('sharded', stuck.slice(0, sdk.maxInFlight), {})
@@ -208,6 +182,7 @@ async function slowLink(stage: Stage): Promise<void> {
 export const scenarios: Readonly<Record<ScenarioKind, (stage: Stage) => Promise<void>>> = {
   healthy,
   faults,
+  episodes,
   outage,
   'shard-down': shardDown,
   'slow-link': slowLink,

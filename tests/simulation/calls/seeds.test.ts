@@ -12,7 +12,7 @@ test.serial(
     seeds: 8,
     coverage: {
       'every client': (all) => new Set(all.map(({ seed }) => clientOf(seed))).size === 4,
-      'every scenario': (all) => new Set(all.map(({ seed }) => scenarioOf(seed))).size === 5,
+      'every scenario': (all) => new Set(all.map(({ seed }) => scenarioOf(seed))).size === 6,
       'acknowledged, refused and abandoned calls': (all) =>
         (['ok', 'refused', 'unknown'] as const).every(
           (outcome) => sum(all, ({ operations }) => operations[outcome]) > 0,

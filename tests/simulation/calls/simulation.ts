@@ -21,8 +21,9 @@ import { ClientBus, ClientTimers } from './client-process.js';
 import { Context } from './context.js';
 import { KvProgram } from './kv-program.js';
 import { leftByLocks, leftByReaders, leftByTransactions, leftInClient } from './leftovers.js';
-import { bucketSettings, grantsOf, scenarioOf } from './plan.js';
-import { burst, faultsMs, type Stage, scenarios, slowBytesPerMs } from './scenarios.js';
+import { bucketSettings, grantsOf, hasSmallWindows, scenarioOf, smallWindow } from './plan.js';
+import { burst, faultsMs, scenarios, slowBytesPerMs } from './scenarios.js';
+import { recoveryMs, releaseMs, type Stage } from './stage.js';
 import { StoreProgram } from './store-program.js';
 
 export const callFaultKinds: readonly FaultKind[] = [
@@ -44,9 +45,6 @@ export const callFaultKinds: readonly FaultKind[] = [
 ];
 
 const maxRunMs = 300_000;
-const recoveryMs = 40_000;
-/** Without faults, what a call has held must be free within this time. */
-const releaseMs = 1000;
 
 export async function runCallsSeed(seed: number, options: RunOptions): Promise<RunResult> {
   await initHash();
@@ -77,6 +75,7 @@ class CallsSimulation {
       shardCounts: [2, 3],
       // A fourth node outlives the replicas of a shard.
       founderCounts: scenarioOf(world.seed) === 'outage' ? [4] : [3, 3, 3, 4],
+      services: hasSmallWindows(world.seed) ? { admission: { limits: { maxRequests: smallWindow, maxBytes: 2 ** 26 } } } : {},
     });
     this.context = new Context(this.site);
     this.bus = new ClientBus(this.site.network, new Life('program', world, { rate: 1, wallOffsetMs: 0 }));
@@ -123,7 +122,7 @@ class CallsSimulation {
     if (grants !== undefined) logIn(bus, bus.life.clock, grants);
     const sdk = context.client === 'kv' ? undefined : await StoreProgram.open(context, bus);
     const program = sdk ?? (await KvProgram.open(context, bus));
-    return { context, bus, sdk, faults, call: (targets) => program.call(targets) };
+    return { context, bus, sdk, faults, call: (targets) => program.call(targets), run: (call) => program.run(call) };
   }
 
   /** Checks that the ended calls hold nothing, and then closes the store in the middle of new ones. */

@@ -11,6 +11,7 @@ import { Violation } from '../checks.js';
 import { clusterName } from '../store/node-services.js';
 import { type Context, storeTimeoutMs, watchedPrefix } from './context.js';
 import { differenceOf, Follower, itemPrefix } from './follower.js';
+import type { ScriptedCall } from './intents.js';
 import { KeyCalls } from './key-calls.js';
 import type { Target } from './ledger.js';
 import { scenarioOf } from './plan.js';
@@ -119,6 +120,10 @@ export class StoreProgram {
       const [name, , call] = world.pick(mix);
       this.context.spawn(name, call(target));
     }
+  }
+
+  run(call: ScriptedCall): Promise<void> {
+    return this.calls.run(call);
   }
 
   private async watch(bucket: string): Promise<void> {

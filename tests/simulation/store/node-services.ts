@@ -5,6 +5,7 @@ import { connectRequests, findCluster, Watcher } from '../../../src/client/api/i
 import type { MirrorKeeperParts } from '../../../src/client/mirror/index.js';
 import type { Life } from '../life.js';
 import type { Network } from '../network.js';
+import type { ServiceSettings } from '../node-services.js';
 import { SimLeaf } from '../sim-leaf.js';
 import type { SimNode } from '../sim-node.js';
 import type { Site } from './site.js';
@@ -37,7 +38,7 @@ const connectorTo =
     };
   };
 
-export async function serve(site: Site, node: SimNode): Promise<void> {
+export async function serve(site: Site, node: SimNode, settings?: ServiceSettings): Promise<void> {
   const { life, endpoint, services } = node;
   if (life === undefined || endpoint === undefined) return;
   const started = await services?.start({
@@ -46,6 +47,7 @@ export async function serve(site: Site, node: SimNode): Promise<void> {
     watchCache: { recentBytes: site.recentBytes },
     connectLeaf: () => new SimLeaf(site.network, endpoint),
     ...(site.source && { connectRemote: connectorTo(site.source.network, life, site.world.fork()) }),
+    ...settings,
   });
   if (started !== undefined && site.cluster.nodes.includes(node)) site.onOrderedReads(life, started.watches.ordered);
 }

@@ -15,6 +15,7 @@ import type { Fault } from '../faults.js';
 import { Injection } from '../injection.js';
 import { Life, wallStartMs } from '../life.js';
 import { Network } from '../network.js';
+import type { ServiceSettings } from '../node-services.js';
 import type { KeptIndex } from '../recovery-truth.js';
 import { SimCluster } from '../sim-cluster.js';
 import type { NodeParts, NodeSettings } from '../sim-node.js';
@@ -50,6 +51,7 @@ export type SiteParts = {
   /** The numbers of shards and of founding nodes to draw from. */
   readonly shardCounts?: readonly number[];
   readonly founderCounts?: readonly number[];
+  readonly services?: ServiceSettings;
 };
 
 type Founding = {
@@ -185,7 +187,7 @@ export class Site {
         onStore: (store, node) => {
           if (this.cluster.nodes.includes(node)) recordChanges(this, store, node);
         },
-        onServing: (node) => void serve(this, node).catch((error: unknown) => world.fail(error)),
+        onServing: (node) => void serve(this, node, this.parts.services).catch((error: unknown) => world.fail(error)),
       },
       trace,
     );

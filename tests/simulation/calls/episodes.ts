@@ -1,0 +1,236 @@
+/** Short schedules that random faults seldom produce. Each draws its details from the seed, and uses keys of its own. */
+import { messageOf } from '../../../src/base/index.js';
+import type { MapShard } from '../../../src/protocol/wire/index.js';
+import { Violation } from '../checks.js';
+import { orderTimeoutMs } from '../store/site.js';
+import { openGate } from './client-process.js';
+import { type Context, type Limits, storeTimeoutMs } from './context.js';
+import { putIntent, type ScriptedCall } from './intents.js';
+import type { Target } from './ledger.js';
+import { leftByReaders } from './leftovers.js';
+import { isIn, recoveryMs, releaseMs, type Stage, silence, untilNoLeader } from './stage.js';
+import { numbered, type StoreProgram } from './store-program.js';
+
+const patient: Limits = { timeout: storeTimeoutMs };
+const veryPatient: Limits = { timeout: 20_000 };
+/** A shard does not keep the result of a logged read of this size. */
+const largeBytes = 5000;
+/** By this time, a restart reads a fence from the engine and not from the log. */
+const flushMs = 1500;
+
+const newTarget = ({ ledger }: Context, bucket = 'sharded'): Target => ({ bucket, key: `web.episode.${ledger.nextNumber()}` });
+
+const putOf = (context: Context, target: Target, limits: Limits, padding = 0) => ({ target, limits, put: putIntent(context, target, padding) });
+
+const untilRecovered = (context: Context): Promise<void> =>
+  context.until('liveness', recoveryMs, () => context.site.cluster.whatIsLeft());
+
+function givingUpAfter({ world, client }: Context, ms: number): Limits {
+  if (client === 'kv' || world.chance(0.7)) return { timeout: Math.ceil(ms) };
+  const controller = new AbortController();
+  world.at(ms, () => controller.abort());
+  return { signal: controller.signal };
+}
+
+/** Calls on one key, of which one write is given up after `patienceMs`. The first call goes alone, so the others form a batch. */
+function drawBurst(context: Context, patienceMs: number) {
+  const { world } = context;
+  const target = newTarget(context, world.pick(context.buckets));
+  const isTransactional = world.chance(0.4);
+  const idShare = world.pick([0, 0.5, 1, 1]);
+  const write = (limits: Limits, others: number) => ({
+    ...putOf(context, target, limits, world.chance(0.2) ? largeBytes : 0),
+    hasRequestId: world.chance(idShare),
+    otherKeys: isTransactional ? numbered(`${target.key}.`, target.bucket === 'unique' ? 0 : others) : undefined,
+  });
+  const neighbours = (length: number): ScriptedCall[] =>
+    Array.from({ length }, () => (!isTransactional && world.chance(0.35) ? { target, limits: patient } : write(patient, 0)));
+  const before = neighbours(world.pick([0, 1, 1, 1, 2]));
+  const hasty = write(givingUpAfter(context, patienceMs), world.pick([0, 2, 3]));
+  return { marker: hasty.put.marker as string, calls: [...before, hasty, ...neighbours(world.between(0, 3))] };
+}
+
+/** On a healthy cluster, a call that is given up takes no other with it, on its key or in its message. */
+async function hastyNeighbours({ context, run }: Stage): Promise<void> {
+  const { world } = context;
+  for (let rounds = 0; rounds < 10; rounds++) {
+    const bursts = [5, 10, 30].map((maxMs) => drawBurst(context, 0.1 + maxMs * world.fraction()));
+    await Promise.all(bursts.flatMap(({ calls }) => calls.map(run)));
+  }
+}
+
+/** Holds back the first, the later or all copies of a write in each of several bursts. Returns the function that delivers them. */
+async function holdWrites({ context, bus, run }: Stage, patiencesMs: readonly number[]): Promise<() => Promise<void>> {
+  const { world } = context;
+  const held: (() => void)[] = [];
+  const rules: { readonly marker: string; readonly passes: string; copies: number }[] = [];
+  bus.requestGate = (payload, forward) => {
+    const rule = rules.find(({ marker }) => payload.includes(marker));
+    if (rule === undefined || rule.passes === (rule.copies++ === 0 ? 'first' : 'later')) forward();
+    else held.push(forward);
+  };
+  for (let bursts = 0; bursts < 24; bursts++) {
+    const { marker, calls } = drawBurst(context, world.pick(patiencesMs));
+    rules.push({ marker, passes: world.pick(['first', 'later', 'none']), copies: 0 });
+    context.spawn('a burst', Promise.all(calls.map(run)));
+    await world.sleep(30);
+  }
+  await context.untilIdle(recoveryMs);
+  bus.requestGate = openGate;
+  return async () => {
+    await untilRecovered(context);
+    context.site.trace('fault', `${held.length} held messages arrive`);
+    for (const forward of held) {
+      forward();
+      await world.sleep(10);
+    }
+    await world.sleep(300);
+  };
+}
+
+/** Writes arrive after later ones of their keys were acknowledged, also after a split or a restart. */
+async function lateWrites(stage: Stage): Promise<void> {
+  const { world, site } = stage.context;
+  const deliver = await holdWrites(stage, [100, 300, 1300]);
+  const event = world.pick(['split', 'restart', 'nothing']);
+  site.trace('fault', `before the held messages: ${event}`);
+  if (event === 'split') {
+    const { id, arcStart, arcEnd } = world.pick(site.cluster.map.shards);
+    // Most keys go to the new shard.
+    const at = arcStart + Math.floor((arcEnd - arcStart) / 8);
+    await site.asAdministrator((client) => client.manage({ op: 'split', shard: id, at }, orderTimeoutMs));
+  }
+  if (event === 'restart') {
+    await world.sleep(flushMs);
+    for (const node of site.cluster.founders) node.crash(false);
+    for (const node of site.cluster.founders) node.start();
+  }
+  await world.sleep(300);
+  await deliver();
+}
+
+/** One copy of a write is refused because a shard is down, and another arrives when it is back. */
+async function refusedCopies(stage: Stage): Promise<void> {
+  const { context } = stage;
+  const shard = context.world.pick(context.site.cluster.map.shards);
+  const undo = silence(context, shard);
+  await untilNoLeader(context, shard);
+  const deliver = await holdWrites(stage, [1300, 1800]);
+  undo();
+  await deliver();
+}
+
+/** A write's response is lost, and a duplicate reaches the former leader. The call is aborted as the refusal arrives. */
+async function refusedDuplicate({ context, bus, run }: Stage): Promise<void> {
+  const { world, site } = context;
+  const target = newTarget(context);
+  const shard = site.cluster.map.shards.find((one) => isIn(one, target.key)) as MapShard;
+  await run(putOf(context, target, patient));
+  const controller = new AbortController();
+  const duplicates: (() => void)[] = [];
+  bus.requestGate = (_, forward) => {
+    duplicates.push(forward);
+    forward();
+  };
+  bus.responseGate = () => {};
+  context.spawn('a duplicated put', run(putOf(context, target, { signal: controller.signal })));
+  await world.sleep(world.between(1, 30));
+  const successor = world.pick(shard.replicas.filter(({ nodeId }) => nodeId !== site.cluster.leaderOf(shard.id)?.id));
+  await site.asAdministrator((client) => client.transferLeader(shard.id, successor.nodeId));
+  await world.sleep(world.between(1, 30));
+  bus.requestGate = openGate;
+  bus.responseGate = (_, forward) => {
+    forward();
+    controller.abort();
+  };
+  for (const forward of duplicates) forward();
+  await context.untilIdle(recoveryMs);
+  bus.responseGate = openGate;
+  await untilRecovered(context);
+}
+
+/** A write that is lost with the connection must not block its key until its timeout. */
+async function lostWrite({ context, bus, run }: Stage, sdk: StoreProgram): Promise<void> {
+  const { world } = context;
+  const target = newTarget(context);
+  await run(putOf(context, target, patient));
+  bus[world.pick(['requestGate', 'responseGate'] as const)] = () => {};
+  context.spawn('a lost put', run(putOf(context, target, veryPatient)));
+  await world.sleep(world.between(1, 50));
+  bus.setConnected(false);
+  await world.sleep(world.between(1, 200));
+  bus.requestGate = openGate;
+  bus.responseGate = openGate;
+  bus.setConnected(true);
+  await sdk.bucket(target.bucket).get(target.key).catch((error: unknown) => {
+    throw new Violation('starvation', `a call behind a lost write fails: ${messageOf(error)}`);
+  });
+}
+
+/** An abandoned put enlarges a value after a node has measured it, so the reads of a batch overflow its response. */
+async function growingValue({ context, run }: Stage): Promise<void> {
+  const { world } = context;
+  for (let rounds = 0; rounds < 4; rounds++) {
+    const target = newTarget(context);
+    const controller = new AbortController();
+    world.at(world.fraction(), () => controller.abort());
+    const gets = Array<ScriptedCall>(world.between(3, 5)).fill({ target, limits: patient });
+    const calls = [putOf(context, target, { signal: controller.signal }, 30_000), ...gets, putOf(context, target, patient)];
+    await Promise.all(calls.map(run));
+  }
+}
+
+/** A scan is aborted while the response that names its snapshot is on its way. */
+async function unseenSnapshot({ context, bus }: Stage, sdk: StoreProgram): Promise<void> {
+  const prefix = 'web.unseen.';
+  await sdk.calls.putMany('sharded', numbered(prefix, 12), {}, 12_000);
+  const controller = new AbortController();
+  const limits = { signal: controller.signal };
+  bus.responseGate = (payload, forward) => {
+    if (payload.includes(prefix)) controller.abort();
+    context.world.at(1, forward);
+  };
+  try {
+    for await (const _ of sdk.bucket('sharded').scan({ prefix, snapshot: true, ...limits })) break;
+  } catch (error) {
+    context.excuse('a snapshot scan', error, limits);
+  }
+  bus.responseGate = openGate;
+  await context.until('leftover', releaseMs, () => leftByReaders(context));
+}
+
+/** A write that waits in the uplink for longer than the timeout of an attempt is not sent again. */
+async function longBacklog({ context, bus, run }: Stage): Promise<void> {
+  const bytes = 30_000;
+  const before = bus.publishedBytes;
+  bus.bytesPerMs = context.world.between(15, 25);
+  await run({ ...putOf(context, newTarget(context), veryPatient, bytes), hasRequestId: true });
+  bus.bytesPerMs = Number.POSITIVE_INFINITY;
+  const sent = bus.publishedBytes - before;
+  if (sent > 1.5 * bytes) throw new Violation('resending', `a put of ${bytes} bytes sent ${sent}`);
+}
+
+/** A lock is kept while single calls queue in the client for longer than its TTL. */
+async function longQueue({ context, bus, run }: Stage, sdk: StoreProgram): Promise<void> {
+  const held = await sdk.bucket('sharded').lock('web.renewed', { ttl: 2000 });
+  bus.bytesPerMs = 250;
+  await Promise.all(Array.from({ length: 60 }, () => run(putOf(context, newTarget(context), veryPatient, 14_000))));
+  bus.bytesPerMs = Number.POSITIVE_INFINITY;
+  if (!held.isHeld) throw new Violation('starvation', `a lock is lost: ${messageOf(held.signal.reason)}`);
+  await held.release();
+}
+
+export async function episodes(stage: Stage): Promise<void> {
+  const { context, sdk } = stage;
+  // This comes first, so that the client has not measured a fast link.
+  if (sdk !== undefined && context.world.chance(0.5)) await longQueue(stage, sdk);
+  await hastyNeighbours(stage);
+  if (sdk !== undefined) await context.world.pick([unseenSnapshot, longBacklog])(stage, sdk);
+  context.isHealthy = false;
+  await growingValue(stage);
+  if (sdk !== undefined) await lostWrite(stage, sdk);
+  // The NATS API relies on delivery at most once.
+  if (context.client === 'direct') await refusedDuplicate(stage);
+  await lateWrites(stage);
+  await refusedCopies(stage);
+}

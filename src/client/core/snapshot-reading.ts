@@ -1,5 +1,6 @@
 /** What both clients do for a scan with `snapshot`: check its options, keep its snapshot alive, and release it. */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
+import { addAbortListener, removeAbortListener } from './abort-listeners.js';
 
 /** A sixth of a node's idle timeout. */
 const renewEveryMs = 10_000;
@@ -35,7 +36,13 @@ export class OpenSnapshots {
    * Yields the items, and releases their snapshot however the loop ends. A page may keep the caller busy for longer
    * than the idle timeout, so taking an item renews the snapshot. No timer does: an abandoned scan must expire.
    */
-  async *read<T>(items: () => AsyncIterable<T>, tell: Tell): AsyncGenerator<T> {
+  async *read<T>(items: () => AsyncIterable<T>, tell: Tell, signal?: AbortSignal): AsyncGenerator<T> {
+    const release = async (): Promise<void> => {
+      if (this.open.delete(tell)) await tell('release').catch(ignoreFailure);
+    };
+    // The loop cannot end while it waits for a page, which may be lost.
+    const onAbort = (): void => void release();
+    addAbortListener(signal, onAbort);
     this.open.add(tell);
     let renewedMs = this.clock.nowMs();
     try {
@@ -47,7 +54,8 @@ export class OpenSnapshots {
         void tell('renew').catch(ignoreFailure);
       }
     } finally {
-      if (this.open.delete(tell)) await tell('release').catch(ignoreFailure);
+      removeAbortListener(signal, onAbort);
+      await release();
     }
   }
 

@@ -40,6 +40,7 @@ import {
   scanFilter,
   scanLimit,
   scanOptions,
+  signalIn,
   timeLeft,
   toScanItem,
   withSizes,
@@ -138,7 +139,11 @@ export class BucketScans {
     const leftMs = (): number => Math.min(untilMs - clock.nowMs(), options[timeLeft]?.() ?? timeoutMs);
     const snapshot = await snapshots.takeIn(bucket, { leftMs, retryForMs: retryShare * timeoutMs });
     const times = { timeoutMs: Math.max(1, Math.ceil(leftMs())), stallTimeoutMs: options.stallTimeoutMs ?? timeoutMs };
-    yield* snapshots.open.read(() => read({ ...options, ...times, [inSnapshot]: snapshot }), snapshot.tell);
+    yield* snapshots.open.read(
+      () => read({ ...options, ...times, [inSnapshot]: snapshot }),
+      snapshot.tell,
+      signalIn(options),
+    );
   }
 
   scanReplicas(...[bucket, nodeId, ranges, options = {}]: Parameters<RingraftClient['scanReplicas']>) {

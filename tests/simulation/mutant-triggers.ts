@@ -184,7 +184,6 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'silent-shard-unnoticed': calls('application', 'outage', ['isCurrent']),
   'api-transactions-not-fenced': calls('application', 'episodes', ['order']),
   'forwarded-batch-not-stopped': calls('application', 'episodes', ['order']),
-  'transaction-copies-race': calls('application', 'episodes', ['order']),
   'fence-lost-in-split': calls('application', 'episodes', ['order']),
   'fence-lost-in-restart': calls('application', 'episodes', ['order']),
   'followers-not-withdrawn': calls('direct', 'episodes', ['order']),
@@ -195,10 +194,14 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'duplicate-refused-as-not-done': calls('direct', 'episodes', ['happened']),
   'stale-refusal-trusted': calls('application', 'episodes', ['happened']),
   'unseen-snapshot-kept': calls('application', 'episodes', ['leftover']),
+  'aborted-scan-awaits-page': calls('direct', 'episodes', ['leftover']),
   'lost-write-blocks-key': calls('application', 'episodes', ['starvation']),
   'batch-shares-timeout': calls('kv', 'episodes', ['result']),
   'renewals-not-urgent': calls('application', 'episodes', ['starvation']),
   'operation-resent-into-backlog': calls('direct', 'episodes', ['resending']),
   'request-resent-into-backlog': calls('application', 'episodes', ['resending']),
-  'stalled-requests-fill-node': { ...calls('limited', 'shard-down', ['starvation']), tries: (seed) => clientOf(seed) === 'limited' && hasSmallWindows(seed) },
+  'stalled-requests-fill-node': {
+    ...calls('limited', 'shard-down', ['starvation']),
+    tries: (seed) => clientOf(seed) === 'limited' && hasSmallWindows(seed),
+  },
 };

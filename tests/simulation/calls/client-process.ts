@@ -71,7 +71,8 @@ export class ClientBus extends Endpoint {
     const startMs = Math.max(this.backlogEndMs, world.nowMs);
     this.backlogEndMs = startMs + (payload.length + controlLineBytes) / this.bytesPerMs;
     world.at(this.backlogEndMs - world.nowMs, () => {
-      if (connections === this.connections) this.pass(this.requestGate, payload, () => super.publish(lane, subject, payload, options));
+      if (connections === this.connections)
+        this.pass(this.requestGate, payload, () => super.publish(lane, subject, payload, options));
     });
     this.meter.onSent(payload.length);
   }

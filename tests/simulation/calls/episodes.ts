@@ -18,9 +18,16 @@ const largeBytes = 5000;
 /** By this time, a restart reads a fence from the engine and not from the log. */
 const flushMs = 1500;
 
-const newTarget = ({ ledger }: Context, bucket = 'sharded'): Target => ({ bucket, key: `web.episode.${ledger.nextNumber()}` });
+const newTarget = ({ ledger }: Context, bucket = 'sharded'): Target => ({
+  bucket,
+  key: `web.episode.${ledger.nextNumber()}`,
+});
 
-const putOf = (context: Context, target: Target, limits: Limits, padding = 0) => ({ target, limits, put: putIntent(context, target, padding) });
+const putOf = (context: Context, target: Target, limits: Limits, padding = 0) => ({
+  target,
+  limits,
+  put: putIntent(context, target, padding),
+});
 
 const untilRecovered = (context: Context): Promise<void> =>
   context.until('liveness', recoveryMs, () => context.site.cluster.whatIsLeft());
@@ -44,7 +51,9 @@ function drawBurst(context: Context, patienceMs: number) {
     otherKeys: isTransactional ? numbered(`${target.key}.`, target.bucket === 'unique' ? 0 : others) : undefined,
   });
   const neighbours = (length: number): ScriptedCall[] =>
-    Array.from({ length }, () => (!isTransactional && world.chance(0.35) ? { target, limits: patient } : write(patient, 0)));
+    Array.from({ length }, () =>
+      !isTransactional && world.chance(0.35) ? { target, limits: patient } : write(patient, 0),
+    );
   const before = neighbours(world.pick([0, 1, 1, 1, 2]));
   const hasty = write(givingUpAfter(context, patienceMs), world.pick([0, 2, 3]));
   return { marker: hasty.put.marker as string, calls: [...before, hasty, ...neighbours(world.between(0, 3))] };
@@ -162,9 +171,12 @@ async function lostWrite({ context, bus, run }: Stage, sdk: StoreProgram): Promi
   bus.requestGate = openGate;
   bus.responseGate = openGate;
   bus.setConnected(true);
-  await sdk.bucket(target.bucket).get(target.key).catch((error: unknown) => {
-    throw new Violation('starvation', `a call behind a lost write fails: ${messageOf(error)}`);
-  });
+  await sdk
+    .bucket(target.bucket)
+    .get(target.key)
+    .catch((error: unknown) => {
+      throw new Violation('starvation', `a call behind a lost write fails: ${messageOf(error)}`);
+    });
 }
 
 /** An abandoned put enlarges a value after a node has measured it, so the reads of a batch overflow its response. */
@@ -175,12 +187,16 @@ async function growingValue({ context, run }: Stage): Promise<void> {
     const controller = new AbortController();
     world.at(world.fraction(), () => controller.abort());
     const gets = Array<ScriptedCall>(world.between(3, 5)).fill({ target, limits: patient });
-    const calls = [putOf(context, target, { signal: controller.signal }, 30_000), ...gets, putOf(context, target, patient)];
+    const calls = [
+      putOf(context, target, { signal: controller.signal }, 30_000),
+      ...gets,
+      putOf(context, target, patient),
+    ];
     await Promise.all(calls.map(run));
   }
 }
 
-/** A scan is aborted while the response that names its snapshot is on its way. */
+/** A scan is aborted, and the response that names its snapshot is lost. */
 async function unseenSnapshot({ context, bus }: Stage, sdk: StoreProgram): Promise<void> {
   const prefix = 'web.unseen.';
   await sdk.calls.putMany('sharded', numbered(prefix, 12), {}, 12_000);
@@ -188,7 +204,7 @@ async function unseenSnapshot({ context, bus }: Stage, sdk: StoreProgram): Promi
   const limits = { signal: controller.signal };
   bus.responseGate = (payload, forward) => {
     if (payload.includes(prefix)) controller.abort();
-    context.world.at(1, forward);
+    else forward();
   };
   try {
     for await (const _ of sdk.bucket('sharded').scan({ prefix, snapshot: true, ...limits })) break;
@@ -225,7 +241,10 @@ export async function episodes(stage: Stage): Promise<void> {
   // This comes first, so that the client has not measured a fast link.
   if (sdk !== undefined && context.world.chance(0.5)) await longQueue(stage, sdk);
   await hastyNeighbours(stage);
-  if (sdk !== undefined) await context.world.pick([unseenSnapshot, longBacklog])(stage, sdk);
+  if (sdk !== undefined) {
+    await unseenSnapshot(stage, sdk);
+    await longBacklog(stage);
+  }
   context.isHealthy = false;
   await growingValue(stage);
   if (sdk !== undefined) await lostWrite(stage, sdk);

@@ -1,9 +1,5 @@
 /** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants.ts`. */
 import { Attempts } from '../../../src/client/api/attempts.js';
-import { KeyCall } from '../../../src/client/core/key-call.js';
-import { KeyTurn } from '../../../src/client/nats-kv/key-turn.js';
-import { LinkBacklog } from '../../../src/client/routing/link-backlog.js';
-import { Admission as NodeAdmission } from '../../../src/node/api/admission.js';
 import { Exchange } from '../../../src/client/api/exchange.js';
 import { LongPolls } from '../../../src/client/api/long-polls.js';
 import { PendingRequest } from '../../../src/client/api/pending-request.js';
@@ -11,8 +7,13 @@ import { WatchPosition } from '../../../src/client/api/watch-position.js';
 import { Admission } from '../../../src/client/core/calls/admission.js';
 import { LinkWindow } from '../../../src/client/core/calls/link-window.js';
 import { ClosableClock } from '../../../src/client/core/closable-clock.js';
+import { KeyCall } from '../../../src/client/core/key-call.js';
 import { Lifetime } from '../../../src/client/core/lifetime.js';
+import { OpenSnapshots } from '../../../src/client/core/snapshot-reading.js';
+import { KeyTurn } from '../../../src/client/nats-kv/key-turn.js';
+import { LinkBacklog } from '../../../src/client/routing/link-backlog.js';
 import { RoutedCall } from '../../../src/client/routing/routed-call.js';
+import { Admission as NodeAdmission } from '../../../src/node/api/admission.js';
 import { Cancellations } from '../../../src/node/api/cancellations.js';
 import { LeaderlessRequest } from '../../../src/node/watch/leaderless-request.js';
 import { setGetter } from '../patching.js';
@@ -32,6 +33,13 @@ export const lifetimeMutants = {
 
   'unseen-snapshot-kept'() {
     Cancellations.prototype.retain = () => {};
+  },
+
+  'aborted-scan-awaits-page'() {
+    const { read } = OpenSnapshots.prototype;
+    OpenSnapshots.prototype.read = function (items, tell) {
+      return Reflect.apply(read, this, [items, tell]);
+    };
   },
 
   'lost-write-blocks-key'() {

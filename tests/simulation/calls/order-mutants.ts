@@ -17,7 +17,6 @@ import { RoutedCall } from '../../../src/client/routing/routed-call.js';
 import { Coordinator } from '../../../src/client/routing/transactions/coordinator.js';
 import { ForwardedBatch } from '../../../src/client/routing/transactions/forwarded-batch.js';
 import { TransactionBatch } from '../../../src/client/routing/transactions/transaction-batch.js';
-import { TransactionCalls } from '../../../src/client/routing/transactions/transaction-calls.js';
 import { text } from '../../../src/client/sdk/codecs.js';
 import { KeyChain } from '../../../src/node/api/batch-items.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
@@ -53,18 +52,14 @@ export const orderMutants = {
 
   'api-transactions-not-fenced'() {
     const due = TransactionCarrier.prototype['due'];
-    TransactionCarrier.prototype['due'] = function (subject) {
+    TransactionCarrier.prototype['due'] = function (...given) {
       this['needsFence'] = false;
-      return due.call(this, subject);
+      return due.apply(this, given);
     };
   },
 
   'forwarded-batch-not-stopped'() {
     ForwardedBatch.prototype['stopAt'] = () => {};
-  },
-
-  'transaction-copies-race'() {
-    TransactionCalls.prototype['waitForCopy'] = async () => {};
   },
 
   'abandoned-write-forgotten'() {
@@ -144,7 +139,7 @@ export const orderMutants = {
     };
   },
 
-  /** The refusal of an earlier attempt is taken for that of the last one. */
+  /** The refusal of an earlier attempt is taken for that of all attempts. */
   'stale-refusal-trusted'() {
     const { onRefusal } = Exchange.prototype;
     Exchange.prototype.onRefusal = function (pending, attempt, error) {

@@ -75,7 +75,9 @@ class CallsSimulation {
       shardCounts: [2, 3],
       // A fourth node outlives the replicas of a shard.
       founderCounts: scenarioOf(world.seed) === 'outage' ? [4] : [3, 3, 3, 4],
-      services: hasSmallWindows(world.seed) ? { admission: { limits: { maxRequests: smallWindow, maxBytes: 2 ** 26 } } } : {},
+      services: hasSmallWindows(world.seed)
+        ? { admission: { limits: { maxRequests: smallWindow, maxBytes: 2 ** 26 } } }
+        : {},
     });
     this.context = new Context(this.site);
     this.bus = new ClientBus(this.site.network, new Life('program', world, { rate: 1, wallOffsetMs: 0 }));

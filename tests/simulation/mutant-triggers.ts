@@ -170,7 +170,7 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'surrogates-replaced': calls('direct', 'healthy', ['result']),
   'results-by-position': calls('direct', 'healthy', ['result']),
   'aborted-operation-sent': calls('direct', 'faults', ['sent late'], 'kill'),
-  'aborted-request-sent': calls('limited', 'faults', ['sent late'], 'kill'),
+  'aborted-request-sent': calls('limited', 'episodes', ['sent late']),
   'ended-watch-kept': calls('direct', 'healthy', ['leftover']),
   'close-skips-clean-up': calls('direct', 'healthy', ['leftover']),
   'lease-outlives-close': calls('application', 'healthy', ['leftover', 'hang']),

@@ -236,6 +236,14 @@ async function longQueue({ context, bus, run }: Stage, sdk: StoreProgram): Promi
   await held.release();
 }
 
+/** A write that is aborted while there is no connection is not sent on the next one. */
+async function abortWhileOffline({ context, bus, run }: Stage): Promise<void> {
+  bus.setConnected(false);
+  await run(putOf(context, newTarget(context), { signal: context.abortedSoon() }));
+  bus.setConnected(true);
+  await context.world.sleep(200);
+}
+
 export async function episodes(stage: Stage): Promise<void> {
   const { context, sdk } = stage;
   // This comes first, so that the client has not measured a fast link.
@@ -252,4 +260,5 @@ export async function episodes(stage: Stage): Promise<void> {
   if (context.client === 'direct') await refusedDuplicate(stage);
   await lateWrites(stage);
   await refusedCopies(stage);
+  if (sdk !== undefined) await abortWhileOffline(stage);
 }

@@ -40,9 +40,9 @@ export const orderMutants = {
 
   'get-together-overtaken'() {
     const { start } = TogetherCall.prototype;
-    TogetherCall.prototype.start = function () {
+    TogetherCall.prototype.start = function (clock) {
       this.release();
-      start.call(this);
+      start.call(this, clock);
     };
   },
 

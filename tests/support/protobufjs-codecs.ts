@@ -15,6 +15,7 @@ type Generated = {
 const generated = (codec: unknown): Generated => codec as Generated;
 const written = (codec: unknown, message: unknown): Buffer => generated(codec).encode(message).finish() as Buffer;
 
+const orderFields = ['callSequence', 'writer', 'predecessor'];
 const commandFields = [
   'kind',
   'bucketId',
@@ -32,6 +33,7 @@ const commandFields = [
   'versionsTtlMs',
   'lease',
   'fullBuckets',
+  ...orderFields,
 ];
 const operationFields = [
   'requestId',
@@ -52,6 +54,7 @@ const operationFields = [
   'merging',
   'lease',
   'trace',
+  ...orderFields,
 ];
 const resultFields = [
   'requestId',
@@ -70,6 +73,7 @@ const resultFields = [
   'ageMs',
   'shownIndex',
   'merged',
+  'reason',
 ];
 const batchFields = ['clientId', 'ackedBelow', 'mapEpoch', 'operations', 'notAfterMs', 'mapBranches'];
 const factsFields = ['replicaId', 'touchedIndex', 'voters', 'outgoing'];
@@ -77,7 +81,9 @@ const factsFields = ['replicaId', 'touchedIndex', 'voters', 'outgoing'];
 type Fields = Record<string, unknown>;
 /** Few messages have this field. It is absent when empty. */
 const isAbsent = ([name, value]: readonly [string, unknown]): boolean =>
-  ['lease', 'trace', 'fullBuckets'].includes(name) && (value as Uint8Array).length === 0;
+  ['lease', 'trace', 'fullBuckets'].includes(name)
+    ? (value as Uint8Array).length === 0
+    : [...orderFields, 'reason'].includes(name) && value === 0;
 /** protobufjs keeps absent fields on the prototype. */
 const named = (message: unknown, names: readonly string[]): Fields =>
   Object.fromEntries(

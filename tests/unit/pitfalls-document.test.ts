@@ -21,7 +21,7 @@ const linksIn = (text: string) =>
 function brokenLink({ title, path }: { readonly title: string; readonly path: string }): string | undefined {
   if (!existsSync(join(process.cwd(), path))) return `${path} does not exist`;
   if (path.endsWith('.txt')) return title === `script ${path.split('/').at(-1)}` ? undefined : `${path}: ${title}`;
-  const source = read(path).replaceAll(/\btest\(\s+/g, 'test(');
+  const source = read(path).replaceAll(/\b(test|testDialling)\(\s*/g, 'test(');
   const isThere = [`'${title}'`, `"${title}"`, `\`${title}\``].some((quoted) => source.includes(`test(${quoted}`));
   return isThere ? undefined : `${path} has no test "${title}"`;
 }

@@ -48,7 +48,9 @@ export class LimitedNode {
     const payload = typeof body === 'string' || Buffer.isBuffer(body) ? body : JSON.stringify(body);
     const response = await this.nats.request(subject, payload, { timeout: hangTimeoutMs, ...(given && { headers }) });
     const bytes = Buffer.from(response.data.buffer, response.data.byteOffset, response.data.length);
-    const isError = response.headers?.has('Nats-Service-Error') === true;
+    const isProtobuf = response.headers?.get('Content-Type') === 'application/protobuf';
+    // The caller decodes a protobuf response, with its error.
+    const isError = !isProtobuf && response.headers?.has('Nats-Service-Error') === true;
     return { body: bytes, error: isError ? (JSON.parse(bytes.toString()) as { error: Failure }).error : undefined };
   }
 

@@ -1,4 +1,10 @@
 /** The limits of one request. */
+import {
+  contentTypeHeader,
+  decodePublicAnswer,
+  encodePublicRequest,
+  orderHeader,
+} from '../../../src/protocol/wire/index.js';
 import { type Failure, hangTimeoutMs } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
@@ -99,6 +105,29 @@ export const requestCases: LimitCases = {
       }
       await p.done(p.subject('txn'), { ...full, timeoutMs: hangTimeoutMs });
       p.t.equal((await p.keys()).length, count);
+    },
+  },
+  'transactions of a batch': {
+    async run(p) {
+      const count = p.stated(128);
+      const errorOf = async (length: number) => {
+        const batch = times(length, (at) => ({
+          ...Object.fromEntries([['then', [{ op: 'incr', key: Buffer.from('k') }]]]),
+          requestId: `${at}`,
+          timeoutMs: hangTimeoutMs,
+        }));
+        const headers = { [contentTypeHeader]: 'application/protobuf', [orderHeader]: `7${' 1'.repeat(length)}` };
+        const { body } = await p.node.ask(
+          p.subject('txn'),
+          encodePublicRequest('KvTransactionRequest', { batch }),
+          headers,
+        );
+        return decodePublicAnswer('KvTransactionAnswer', body).error as Failure | undefined;
+      };
+      p.checkRefusal(await errorOf(count + 1), 'TOO_LARGE', /at most 128 transactions, not 129/);
+      p.t.same(await p.keys(), []);
+      p.t.notOk(await errorOf(count));
+      p.t.equal(await p.done(p.subject('get', 'k')), `${count}`);
     },
   },
   'buckets in the subject of a transaction': {

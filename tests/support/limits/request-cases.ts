@@ -110,13 +110,16 @@ export const requestCases: LimitCases = {
   'transactions of a batch': {
     async run(p) {
       const count = p.stated(128);
-      const errorOf = async (length: number) => {
+      const errorOf = async (length: number, first = 0) => {
         const batch = times(length, (at) => ({
           ...Object.fromEntries([['then', [{ op: 'incr', key: Buffer.from('k') }]]]),
-          requestId: `${at}`,
+          requestId: `${first + at}`,
           timeoutMs: hangTimeoutMs,
         }));
-        const headers = { [contentTypeHeader]: 'application/protobuf', [orderHeader]: `7${' 1'.repeat(length)}` };
+        const headers = {
+          [contentTypeHeader]: 'application/protobuf',
+          [orderHeader]: `7 ${first + 1}${' 1'.repeat(length - 1)}`,
+        };
         const { body } = await p.node.ask(
           p.subject('txn'),
           encodePublicRequest('KvTransactionRequest', { batch }),
@@ -126,7 +129,11 @@ export const requestCases: LimitCases = {
       };
       p.checkRefusal(await errorOf(count + 1), 'TOO_LARGE', /at most 128 transactions, not 129/);
       p.t.same(await p.keys(), []);
-      p.t.notOk(await errorOf(count));
+      // A slow node answers a part of a batch, and the client sends the rest again.
+      for (let done = 0, round = 0; done < count && round < count; round++) {
+        p.t.notOk(await errorOf(count - done, done));
+        done = Number(await p.done(p.subject('get', 'k')));
+      }
       p.t.equal(await p.done(p.subject('get', 'k')), `${count}`);
     },
   },

@@ -12,7 +12,7 @@ import {
   nodeId,
   seededRandom,
 } from '../../src/base/index.js';
-import { type RingraftClient } from '../../src/client/core/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
 import { Host, LocalMap } from '../../src/node/multiraft/index.js';

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { isRingraftError } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
-import { type KeyClient } from '../../src/client/core/index.js';
+import type { KeyClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 

@@ -5,7 +5,7 @@
  */
 
 import { order } from '../../src/client/admin/index.js';
-import { type RingraftClient } from '../../src/client/core/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { flaky } from '../../src/tools/faults/index.js';

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import { isRingraftError } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
-import { type KeyClient } from '../../src/client/core/index.js';
+import type { KeyClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { connect, json, text } from '../../src/client/sdk/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';

@@ -5,7 +5,7 @@
  */
 import t from '#tap';
 import { connectRequests } from '../../src/client/api/index.js';
-import { type KeyClient } from '../../src/client/core/index.js';
+import type { KeyClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { type Bus, connectNats } from '../../src/protocol/transport/index.js';

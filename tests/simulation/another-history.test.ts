@@ -6,7 +6,7 @@
  */
 import test from '#ava';
 import { systemShardId } from '../../src/base/index.js';
-import { type RingraftClient } from '../../src/client/core/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import type { ManagerRequest, RequestedBucketSettings } from '../../src/protocol/wire/index.js';

@@ -6,7 +6,7 @@
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
 import { Watcher } from '../../src/client/api/index.js';
-import { type RingraftClient } from '../../src/client/core/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import type { RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';

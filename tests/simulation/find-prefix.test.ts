@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { nodeId } from '../../src/base/index.js';
-import { type FindOptions } from '../../src/client/core/index.js';
+import type { FindOptions } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { keyOfPlace } from '../../src/protocol/indexes/index.js';
 import { decodeScanRequest, scanSubject } from '../../src/protocol/wire/index.js';

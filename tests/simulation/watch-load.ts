@@ -10,7 +10,7 @@
  * 5. After the faults end, every watcher soon has everything.
  */
 import { isRingraftError, type Random, randomBetween, type ShardId } from '../../src/base/index.js';
-import { type RingraftClient } from '../../src/client/core/index.js';
+import type { RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import type { EventSink, Pages, WatchAnswer, WatchEvent } from '../../src/node/watch/index.js';
 import { decodePlace, type Place } from '../../src/node/watch/resume-token.js';

@@ -22,7 +22,7 @@ import {
   type Watched,
   Watcher,
 } from '../api/index.js';
-import { type KeyClient, type RingraftClient } from '../core/index.js';
+import type { KeyClient, RingraftClient } from '../core/index.js';
 import { connectClient } from '../direct/index.js';
 import { askManagers } from './serving-clusters.js';
 

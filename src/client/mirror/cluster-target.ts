@@ -11,7 +11,7 @@
 import { type Clock, isRingraftError, RingraftError, supports } from '../../base/index.js';
 import { arcAt, ringHash } from '../../protocol/ring/index.js';
 import { type ClusterMap, generationOf, levelOf, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
-import { type RingraftClient } from '../core/index.js';
+import type { RingraftClient } from '../core/index.js';
 import { type CopyStep, orderedCallsOf } from '../routing/index.js';
 import { type HeldProgress, type MirroredChange, type MirrorTarget, type OldKey, Superseded } from './follower.js';
 import { decodeProgress, encodeProgress, noProgress, type Progress, type ShardLayout } from './progress.js';

@@ -1,6 +1,6 @@
 /** Gets for JetStream clients, which request the last message of a key's subject, or a message by its sequence. */
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import { type RingraftClient } from '../../client/core/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { orderedCallsOf } from '../../client/routing/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { hasWildcards, lacksValue, Mark, type Version } from '../../protocol/wire/index.js';

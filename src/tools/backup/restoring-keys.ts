@@ -6,7 +6,7 @@
  * cluster, so every later write gets a greater revision.
  */
 import { type Clock, isRingraftError, RingraftError, supports } from '../../base/index.js';
-import { type RingraftClient, type Settled } from '../../client/core/index.js';
+import type { RingraftClient, Settled } from '../../client/core/index.js';
 import { orderedCallsOf } from '../../client/routing/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { levelOf, type MapBucket, type RestoredKey, type Version } from '../../protocol/wire/index.js';

@@ -9,7 +9,7 @@
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
  */
 import { isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../../base/index.js';
-import { type BatchOperation, type KeyClient, type Settled, type WriteOptions } from '../../client/core/index.js';
+import type { BatchOperation, KeyClient, Settled, WriteOptions } from '../../client/core/index.js';
 import { pagedWritesOf } from '../../client/routing/index.js';
 import { sourceOf } from './export-text.js';
 import { noMemberExpiries } from './member-expiries.js';

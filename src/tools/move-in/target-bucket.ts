@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { RingraftError } from '../../base/index.js';
 import { fetchBuckets, runBucketCommand } from '../../client/admin/index.js';
-import { type RingraftClient } from '../../client/core/index.js';
+import type { RingraftClient } from '../../client/core/index.js';
 import { orderedCallsOf } from '../../client/routing/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import {

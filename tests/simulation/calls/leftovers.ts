@@ -6,7 +6,7 @@ import type { Context } from './context.js';
 import { releasedPrefix } from './store-program.js';
 
 export function leftInClient({ lastingSignal }: Context, store: Store): string | undefined {
-  const { counts } = Reflect.get(store['parts'].keys, 'calls') as CallScheduler;
+  const { counts } = Reflect.get(Reflect.get(store, 'parts').keys, 'calls') as CallScheduler;
   if (Object.values(counts).some((count) => count !== 0)) return `the scheduler has ${JSON.stringify(counts)}`;
   return getEventListeners(lastingSignal, 'abort').length > 0 ? 'a signal still has a listener' : undefined;
 }

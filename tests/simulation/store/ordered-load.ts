@@ -7,7 +7,7 @@
  * 4. Replayed versions keep their revisions, and never follow a write of another client.
  */
 import { isRingraftError } from '../../../src/base/index.js';
-import { type RingraftClient } from '../../../src/client/core/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
 import { orderedCallsOf } from '../../../src/client/routing/index.js';
 import { KeyChange, type MapBucket, Mark } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checks.js';

@@ -4,7 +4,7 @@
  */
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../src/base/index.js';
 import { connectRequests, Watcher } from '../../../src/client/api/index.js';
-import { type KeyClient } from '../../../src/client/core/index.js';
+import type { KeyClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
 import { Life } from '../life.js';
 import { logIn } from '../login.js';

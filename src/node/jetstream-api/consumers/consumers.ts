@@ -7,7 +7,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { type Clock, isRingraftError, type Logger, pause, RingraftError } from '../../../base/index.js';
-import { type RingraftClient } from '../../../client/core/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import type { Bus, BusSubscription, LeafPort, MessageStatus } from '../../../protocol/transport/index.js';
 import { Inbox } from '../../../protocol/transport/index.js';
 import { bucketNamePattern, consumerSubject, leafAuthorization, type MapBucket } from '../../../protocol/wire/index.js';

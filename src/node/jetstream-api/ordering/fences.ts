@@ -14,7 +14,7 @@ import {
   systemBucketId,
 } from '../../../base/index.js';
 import { writeOperation } from '../../../client/core/index.js';
-import { type StampedCalls } from '../../../client/routing/index.js';
+import type { StampedCalls } from '../../../client/routing/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   decodeFenceReport,

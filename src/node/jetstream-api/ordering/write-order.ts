@@ -3,7 +3,7 @@
  * write may fail, but never takes effect after a later one (docs/protocol.md, "Stamped writes"). Admission bounds the
  * number of writes that wait here.
  */
-import { type RingraftClient } from '../../../client/core/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
 import { stampedCallsOf } from '../../../client/routing/index.js';
 import type { Refusal } from '../errors.js';
 import type { Arrival, Tenure } from '../receiver/tenure.js';

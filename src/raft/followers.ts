@@ -48,7 +48,7 @@ export class Followers {
   }
 
   /**
-   * The last index that a member is known to hold. The leader counts only its own durable entries (docs/pitfalls.md 9,
+   * The last index that a member is known to hold. The leader counts only its own durable entries (docs/internals/pitfalls.md 9,
    * 10).
    */
   readonly matchIndexOf = (id: ReplicaId): number =>

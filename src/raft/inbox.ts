@@ -41,7 +41,7 @@ function acceptHigherTerm(replica: RaftReplica, message: Message): boolean {
 
 /**
  * Reports the current term to a stale sender. Otherwise the sender or this replica could be stuck forever: raft-rs#84
- * (docs/pitfalls.md 6).
+ * (docs/internals/pitfalls.md 6).
  */
 function rejectLowerTerm({ id, outbox, standing }: RaftReplica, message: Message): void {
   const answer = { from: id, to: message.from, term: standing.currentTerm };

@@ -44,7 +44,7 @@ export class LeaderTransfer {
 
   /**
    * Sends TimeoutNow. The target may act on it at any later time, so leases are forbidden for the rest of the term
-   * (docs/pitfalls.md 28).
+   * (docs/internals/pitfalls.md 28).
    */
   announceTo(to: ReplicaId): void {
     const { id, lease, outbox, standing } = this.replica;

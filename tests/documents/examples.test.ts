@@ -43,9 +43,9 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
   t.teardown(() => void process.off(signal, onSignal));
 }
 
-const docs = readdirSync('docs')
-  .filter((name) => name.endsWith('.md'))
-  .map((name) => join('docs', name));
+const docs = ['docs', 'docs/internals']
+  .flatMap((folder) => readdirSync(folder).map((name) => join(folder, name)))
+  .filter((path) => path.endsWith('.md'));
 const named = process.argv.slice(2).map((path) => relative('.', resolve(path)));
 const paths = named.length > 0 ? named : ['README.md', ...docs];
 

@@ -112,7 +112,7 @@ export function loadsOf({ map, statuses }: Survey, violations: Violations): read
     const fairReplicas = shares[at] as number;
     const leaders = held.filter(({ role }) => role === 'leader').length;
     const timesFair = held.length / fairReplicas;
-    // Replica counts are integers, so the bound is rounded up (docs/architecture.md).
+    // Replica counts are integers, so the bound is rounded up (docs/internals/architecture.md).
     if (held.length > Math.ceil(maxOverFair * fairReplicas)) {
       violations.add(`${id} holds ${held.length} replicas, fair were ${rounded(fairReplicas)}`);
     }

@@ -1,5 +1,5 @@
 /**
- * `npm test [-- TARGET ...]`: runs the tests in these directories or files of `tests`; docs/testing.md has the tiers. Prints a line for each
+ * `npm test [-- TARGET ...]`: runs the tests in these directories or files of `tests`; docs/internals/testing.md has the tiers. Prints a line for each
  * file with its duration and CPU time, then what failed, the costliest files and `N passed, M failed`. Exit codes: 0 all passed, 1 a test failed or none ran, 2 usage.
  */
 import { testSeed } from '../support/seed.js';

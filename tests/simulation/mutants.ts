@@ -316,7 +316,7 @@ const mutants = {
 export type MutantName = keyof typeof mutants;
 export const mutantNames = Object.keys(mutants) as readonly MutantName[];
 
-/** Seeds do not find these. docs/testing.md names the scripted test that fails with each. */
+/** Seeds do not find these. docs/internals/testing.md names the scripted test that fails with each. */
 const scriptedMutants = [
   'sessions-age-by-stamps',
   'strict-delete-reads-nothing',

@@ -1,5 +1,5 @@
 /**
- * Goal: docs/architecture.md names only files that exist, lists every module, and states the imports of each area.
+ * Goal: docs/internals/architecture.md names only files that exist, lists every module, and states the imports of each area.
  * Method: the page and its drawing are compared with the tree and with scripts/layer-rules.mjs.
  */
 import { existsSync, readFileSync } from 'node:fs';
@@ -14,11 +14,11 @@ const { areas, allowed } = (await import(
   pathToFileURL(join(process.cwd(), 'scripts', 'layer-rules.mjs')).href
 )) as Rules;
 const read = (path: string): string => readFileSync(join(process.cwd(), path), 'utf8');
-const page = read('docs/architecture.md');
+const page = read('docs/internals/architecture.md');
 
 /** Returns the reason if a link's target is missing, or is not the file that its text names. */
 function brokenLink({ text, target }: { readonly text: string; readonly target: string }): string | undefined {
-  const path = posix.join('docs', target);
+  const path = posix.join('docs/internals', target);
   if (!existsSync(join(process.cwd(), path))) return `${path} does not exist`;
   const isFileName = /^[\w-]+\.\w+$/.test(text);
   return isFileName && posix.basename(path) !== text ? `${text} is a link to ${path}` : undefined;
@@ -32,7 +32,7 @@ const links = [...page.matchAll(/\[([^\]]+)\]\(([^)#]+)(?:#[^)]*)?\)/g)].map(([,
 test('every file that the page names exists', (t) => {
   t.true(links.length > 50);
   for (const link of links) t.is(brokenLink(link), undefined);
-  for (const text of [page, read('docs/architecture.svg')]) {
+  for (const text of [page, read('docs/internals/architecture.svg')]) {
     for (const [path] of text.matchAll(/\b(?:src|scripts|tests|docs)\/[\w./-]*\w/g)) {
       t.true(existsSync(join(process.cwd(), path)), `${path} does not exist`);
     }
@@ -54,7 +54,7 @@ test('the table of areas lists the imports that the script allows', (t) => {
 });
 
 test('the check finds a file that does not exist, and one that is another', (t) => {
-  t.is(brokenLink({ text: 'turn.ts', target: '../src/node/multiraft/event-loop/turn.ts' }), undefined);
-  t.regex(brokenLink({ text: 'x.ts', target: '../src/x.ts' }) ?? '', /does not exist/);
-  t.regex(brokenLink({ text: 'x.ts', target: '../src/node/multiraft/event-loop/turn.ts' }) ?? '', /is a link to/);
+  t.is(brokenLink({ text: 'turn.ts', target: '../../src/node/multiraft/event-loop/turn.ts' }), undefined);
+  t.regex(brokenLink({ text: 'x.ts', target: '../../src/x.ts' }) ?? '', /does not exist/);
+  t.regex(brokenLink({ text: 'x.ts', target: '../../src/node/multiraft/event-loop/turn.ts' }) ?? '', /is a link to/);
 });

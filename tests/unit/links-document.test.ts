@@ -11,7 +11,12 @@ const pagesIn = (folder: string): readonly string[] =>
   readdirSync(join(process.cwd(), folder))
     .filter((name) => name.endsWith('.md'))
     .map((name) => posix.join(folder, name));
-const pages = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', ...['docs', 'docs/examples/shop'].flatMap(pagesIn)];
+const pages = [
+  'README.md',
+  'CHANGELOG.md',
+  'CONTRIBUTING.md',
+  ...['docs', 'docs/internals', 'docs/examples/shop'].flatMap(pagesIn),
+];
 
 const withoutBlocks = (page: string): string => page.replaceAll(/^( *)(`{3,}|~{3,}).*\n[\s\S]*?^\1\2.*$/gm, '');
 const withoutCode = (page: string): string => withoutBlocks(page).replaceAll(/(`+)(?!`)[\s\S]*?[^`]\1(?!`)/g, 'code');

@@ -1,4 +1,4 @@
-/** Goal: docs/pitfalls.md leaves no bug out and names no test that does not exist. Method: it is compared with the sources. */
+/** Goal: docs/internals/pitfalls.md leaves no bug out and names no test that does not exist. Method: it is compared with the sources. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
@@ -8,14 +8,17 @@ const count = 41;
 
 type Row = { readonly number: number; readonly bug: string; readonly where: string };
 
-const document = read('docs/pitfalls.md');
+const document = read('docs/internals/pitfalls.md');
 const rows = [...document.matchAll(/^\| (\d+) \| (.+?) \| (.+) \|$/gm)].map(
   ([, number, bug = '', where = '']): Row => ({ number: Number(number), bug, where }),
 );
 
-/** Every `[title](../path)`. */
+/** Every `[title](../../path)`. */
 const linksIn = (text: string) =>
-  [...text.matchAll(/\[`([^`]+)`\]\(\.\.\/(tests\/[^)]+)\)/g)].map(([, title = '', path = '']) => ({ title, path }));
+  [...text.matchAll(/\[`([^`]+)`\]\(\.\.\/\.\.\/(tests\/[^)]+)\)/g)].map(([, title = '', path = '']) => ({
+    title,
+    path,
+  }));
 
 /** Returns why the link is broken, or undefined if it resolves. */
 function brokenLink({ title, path }: { readonly title: string; readonly path: string }): string | undefined {

@@ -1,5 +1,5 @@
 /**
- * Keeps a client with the cluster that serves, although strays answer on the same subjects (docs/architecture.md,
+ * Keeps a client with the cluster that serves, although strays answer on the same subjects (docs/internals/architecture.md,
  * "Strays"). Only a cluster with a majority has a manager that responds with its map.
  *
  * Invariants:

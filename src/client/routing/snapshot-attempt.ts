@@ -1,5 +1,5 @@
 /**
- * One attempt to take the snapshot of a scan (docs/protocol.md, "Snapshot scans").
+ * One attempt to take the snapshot of a scan (docs/internals/protocol.md, "Snapshot scans").
  *
  * Invariants:
  * 1. No write is paused unless every position of the ring has a leader that has admitted the snapshot.

@@ -1,4 +1,4 @@
-/** What nodes tell each other about their queue subscriptions (docs/protocol.md, "Between nodes"). */
+/** What nodes tell each other about their queue subscriptions (docs/internals/protocol.md, "Between nodes"). */
 import { isNodeId, type NodeId } from '../../base/index.js';
 
 /**

@@ -1,4 +1,4 @@
-/** A node's bus, on Ringraft's own reader and writer (docs/architecture.md, "NATS connections"). */
+/** A node's bus, on Ringraft's own reader and writer (docs/internals/architecture.md, "NATS connections"). */
 import type { Bus, Lane } from './bus.js';
 import type { MovableLanes } from './movable-lane.js';
 import { type connectNats, connectWith, NatsBus } from './nats-bus.js';

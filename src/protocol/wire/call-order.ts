@@ -1,4 +1,4 @@
-/** What a shard needs to keep one client's calls on a key in order (docs/protocol.md, "Call order"). */
+/** What a shard needs to keep one client's calls on a key in order (docs/internals/protocol.md, "Call order"). */
 import { OperationKind } from './operations.js';
 
 /** Result codes that only operations with a `callSequence` get. They never reach an application. */

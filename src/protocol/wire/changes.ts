@@ -1,5 +1,5 @@
 /**
- * The change feed between nodes, which serves watches (docs/protocol.md). Decoders throw BAD_REQUEST for malformed
+ * The change feed between nodes, which serves watches (docs/internals/protocol.md). Decoders throw BAD_REQUEST for malformed
  * input. Decoded bytes are views of the input.
  */
 

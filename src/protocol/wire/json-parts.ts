@@ -1,6 +1,6 @@
 /**
  * JSON messages that exceed the NATS server's `max_payload`, such as the map of a large cluster, travel in parts on one
- * subject (docs/protocol.md, "Messages in parts"). Nothing is resent: a lost part counts as a lost message.
+ * subject (docs/internals/protocol.md, "Messages in parts"). Nothing is resent: a lost part counts as a lost message.
  *
  * Invariants:
  * 1. A message that fits is sent as it is.

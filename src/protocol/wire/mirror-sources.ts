@@ -1,5 +1,5 @@
 /**
- * What a cluster reports about a bucket to its mirrors, and what a mirror stores of that report (docs/protocol.md,
+ * What a cluster reports about a bucket to its mirrors, and what a mirror stores of that report (docs/internals/protocol.md,
  * "Between sites"). The decoders accept reports from later versions, and drop what this version does not know.
  */
 

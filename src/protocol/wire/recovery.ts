@@ -1,5 +1,5 @@
 /**
- * The requests and responses of a forced recovery after the loss of a majority (docs/architecture.md, "Forced
+ * The requests and responses of a forced recovery after the loss of a majority (docs/internals/architecture.md, "Forced
  * recovery").
  */
 import type { BucketId, IdRange, ReplicaId, ShardId } from '../../base/index.js';

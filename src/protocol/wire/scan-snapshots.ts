@@ -1,5 +1,5 @@
 /**
- * The admin requests that take and release the snapshot of a scan (docs/protocol.md, "Snapshot scans"). Each node that
+ * The admin requests that take and release the snapshot of a scan (docs/internals/protocol.md, "Snapshot scans"). Each node that
  * leads shards keeps one part of the snapshot.
  */
 import { isNodeId, type NodeId } from '../../base/index.js';

@@ -1,4 +1,4 @@
-/** Strays: nodes of another cluster with the same name (docs/architecture.md, "Strays"). */
+/** Strays: nodes of another cluster with the same name (docs/internals/architecture.md, "Strays"). */
 import type { NodeId } from '../../base/index.js';
 import { withWholeBuckets } from './buckets.js';
 import type { ClusterMap } from './cluster-map.js';

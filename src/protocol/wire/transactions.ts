@@ -1,5 +1,5 @@
 /**
- * The messages of transactions and their two-phase commit (docs/protocol.md, "Transactions"), and the lock and decision
+ * The messages of transactions and their two-phase commit (docs/internals/protocol.md, "Transactions"), and the lock and decision
  * records that shards store. `home` is a key in the primary shard, which decides the transaction. Decoders throw
  * BAD_REQUEST for malformed input. Decoded bytes are views of the input.
  */

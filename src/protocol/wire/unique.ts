@@ -1,5 +1,5 @@
 /**
- * Unique indexes (docs/protocol.md, "Unique indexes"). A transaction that adds a unique value also writes the value's
+ * Unique indexes (docs/internals/protocol.md, "Unique indexes"). A transaction that adds a unique value also writes the value's
  * *gate*: a key in a reserved bucket that the cluster map does not list. Two transactions that add the same value
  * conflict on that key.
  */

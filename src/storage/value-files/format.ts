@@ -1,5 +1,5 @@
 /**
- * The byte format of value files, and of their pointers and records in the tree (docs/data-format.md). Numbers are
+ * The byte format of value files, and of their pointers and records in the tree (docs/internals/data-format.md). Numbers are
  * big-endian. These constants are on disk: changing one loses data.
  *
  *   file        = chunk*

@@ -1,5 +1,5 @@
 /**
- * The byte format of the log (docs/data-format.md). All numbers are big-endian.
+ * The byte format of the log (docs/internals/data-format.md). All numbers are big-endian.
  *
  *   segment = header batch*            header = "RRWAL\0\0\2" sequence:u64 from:u64 crc:u32 zero:u32
  *   batch   = "BTCH" crc:u32 number:u64 bytes:u32 records:u32 record*     crc is over number, bytes and records

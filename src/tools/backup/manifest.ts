@@ -1,5 +1,5 @@
 /**
- * The manifest lists the contents of a backup (docs/data-format.md, "Backups"). It is written last, so its presence
+ * The manifest lists the contents of a backup (docs/internals/data-format.md, "Backups"). It is written last, so its presence
  * shows that the backup is complete.
  */
 import { RingraftError } from '../../base/index.js';

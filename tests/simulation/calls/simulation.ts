@@ -1,6 +1,6 @@
 /**
  * One seeded run of a program whose calls overlap, time out and are aborted, against whole nodes with their services
- * (docs/testing.md, "Overlapping calls").
+ * (docs/internals/testing.md, "Overlapping calls").
  */
 import { crc32 } from 'node:zlib';
 import { messageOf, newestFeatureLevel } from '../../../src/base/index.js';

@@ -1,6 +1,6 @@
 /**
  * One seeded run of the whole store. The seed draws the enabled features, the bucket settings, the operator's actions
- * and the faults. All workloads use the same buckets, and their clients outlive every fault (docs/testing.md).
+ * and the faults. All workloads use the same buckets, and their clients outlive every fault (docs/internals/testing.md).
  */
 import { crc32 } from 'node:zlib';
 import { messageOf } from '../../../src/base/index.js';

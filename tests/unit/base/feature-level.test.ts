@@ -1,5 +1,5 @@
 /**
- * Goal: the feature gate agrees with docs/data-format.md, released levels never change, and no code bypasses the gate.
+ * Goal: the feature gate agrees with docs/internals/data-format.md, released levels never change, and no code bypasses the gate.
  * Method: the table is compared with the page and with a copy of the released rows; the lint rule is run on samples.
  */
 import { readFileSync } from 'node:fs';
@@ -19,7 +19,7 @@ const broughtBy = (level: number): readonly string[] =>
 
 /** The cells of the table under a heading of the page. */
 function tableOf(heading: string): readonly (readonly string[])[] {
-  const [, section = ''] = readFileSync('docs/data-format.md', 'utf8').split(`\n## ${heading}\n`);
+  const [, section = ''] = readFileSync('docs/internals/data-format.md', 'utf8').split(`\n## ${heading}\n`);
   const [, rows = ''] = /^\|-.*\n((?:\|.*\n)+)/m.exec(section) ?? [];
   const cellsOf = (row: string) => row.split('|').map((cell) => cell.replaceAll('`', '').trim());
   return rows
@@ -71,7 +71,7 @@ test('a feature is supported from its level on', (t) => {
   }
 });
 
-test('docs/data-format.md lists every level with its first commit and its features', (t) => {
+test('docs/internals/data-format.md lists every level with its first commit and its features', (t) => {
   const rows = tableOf('Feature levels');
   t.deepEqual(
     rows.map(([level, , names]) => [Number(level), names]),
@@ -80,7 +80,7 @@ test('docs/data-format.md lists every level with its first commit and its featur
   for (const [, commit = ''] of rows) t.regex(commit, /^[0-9a-f]{7}$/);
 });
 
-test('docs/data-format.md lists the releases that the upgrade tests run', (t) => {
+test('docs/internals/data-format.md lists the releases that the upgrade tests run', (t) => {
   t.deepEqual(
     tableOf('Releases').map((cells) => cells.slice(0, 3)),
     releases.map(({ version, commit, level }) => [version, commit.slice(0, 7), String(level)]),

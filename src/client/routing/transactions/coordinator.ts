@@ -1,6 +1,6 @@
 /**
  * The transaction coordinator. It runs a single-shard transaction in one step, and a multi-shard transaction by
- * two-phase commit (docs/protocol.md, "Transactions"). `home` is a key of the primary shard, which makes and records
+ * two-phase commit (docs/internals/protocol.md, "Transactions"). `home` is a key of the primary shard, which makes and records
  * the decision.
  *
  * Invariants:

@@ -1,7 +1,7 @@
 /**
  * Commits a batch of transactions in order, and pipelines them as far as that allows. Transactions with one primary
  * shard and no common key elsewhere prepare at the same time. Their commit steps then travel as a chain, in which each
- * names its predecessor (docs/protocol.md, "Call order").
+ * names its predecessor (docs/internals/protocol.md, "Call order").
  *
  * Invariants:
  * 1. A chain begins with the first member that has not ended, so one chain is in flight at a time.

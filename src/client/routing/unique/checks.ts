@@ -1,5 +1,5 @@
 /**
- * Enforces unique indexes: checks that a transaction writes no unique value that another key holds (docs/protocol.md,
+ * Enforces unique indexes: checks that a transaction writes no unique value that another key holds (docs/internals/protocol.md,
  * "Unique indexes"). Each value has a gate, an internal key that every writer of the value also writes.
  *
  * Invariant: a value's gate is read before the value is looked up. A concurrent writer of the same value changes the

@@ -1,6 +1,6 @@
 /**
  * Brings the Raft lanes of a small cluster to one nats-server, so that their messages cross no route
- * (docs/architecture.md, "Lanes"). One node, the anchor, announces the server of its client lane.
+ * (docs/internals/architecture.md, "Lanes"). One node, the anchor, announces the server of its client lane.
  *
  * Invariants:
  * 1. Only the Raft lane is moved, and only to a configured address.

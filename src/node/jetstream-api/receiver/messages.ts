@@ -1,4 +1,4 @@
-/** What nodes tell each other about the receiver of JetStream writes (docs/protocol.md). */
+/** What nodes tell each other about the receiver of JetStream writes (docs/internals/protocol.md). */
 import { isNodeId, type NodeId } from '../../../base/index.js';
 import { isCount, isFlag, isText, optional, parseRequest, required } from '../../../protocol/wire/index.js';
 

@@ -1,5 +1,5 @@
 /**
- * The messages with which a coordinator reads keys from a peer's replicas (docs/protocol.md).
+ * The messages with which a coordinator reads keys from a peer's replicas (docs/internals/protocol.md).
  *
  * A read that returns no value requests outlines. The outline of a large object is its entries with empty values, which
  * merge as the full entries do. If the requester's digest shows that it has the same entries, the outline omits them.

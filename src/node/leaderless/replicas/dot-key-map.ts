@@ -3,7 +3,7 @@
  * that a peer lacks, at a cost proportional to the difference. A dot is kept until every replica has it.
  *
  * Dots accumulate in an open chunk in memory. Each engine batch closes that chunk and stores it as a numbered record
- * (docs/data-format.md). The oldest stored chunks are evicted from memory.
+ * (docs/internals/data-format.md). The oldest stored chunks are evicted from memory.
  */
 import type { BucketId } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';

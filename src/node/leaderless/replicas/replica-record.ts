@@ -1,4 +1,4 @@
-/** The metadata record of a replica, which is stored with every engine batch (docs/data-format.md). */
+/** The metadata record of a replica, which is stored with every engine batch (docs/internals/data-format.md). */
 import { assert } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';

@@ -1,6 +1,6 @@
 /**
  * An update batch carries objects from one replica of a shard to the other replicas. The same encoding is used on the
- * wire and in the log (docs/data-format.md). Applying a batch twice, or late, is harmless.
+ * wire and in the log (docs/internals/data-format.md). Applying a batch twice, or late, is harmless.
  */
 import { type BucketId, RingraftError, type ShardId } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';

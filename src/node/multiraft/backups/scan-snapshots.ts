@@ -1,5 +1,5 @@
 /**
- * This node's parts of the snapshots that scans read (docs/protocol.md, "Snapshot scans"). A part has the shards that
+ * This node's parts of the snapshots that scans read (docs/internals/protocol.md, "Snapshot scans"). A part has the shards that
  * the node led at the snapshot's moment.
  *
  * Invariants:

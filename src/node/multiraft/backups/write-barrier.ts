@@ -1,7 +1,7 @@
 /**
  * Gives a backup a consistent cut across shards. Writes to the shards led here are paused (`hold`), then each log gets
  * a barrier entry and writes resume (`cut`). The backup client sends `hold` to all nodes before it sends `cut`
- * (docs/protocol.md, "Backups").
+ * (docs/internals/protocol.md, "Backups").
  *
  * Invariants:
  * 1. Between the start of a hold and its barrier, nothing that changes data is proposed to the shard. This includes

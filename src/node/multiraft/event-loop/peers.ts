@@ -4,7 +4,7 @@
  *
  * Invariants:
  * 1. A message addressed to another incarnation of this node, or sent by an earlier incarnation of the peer, is dropped
- *    (docs/pitfalls.md 23).
+ *    (docs/internals/pitfalls.md 23).
  * 2. A link that was idle for `keepaliveMs` sends an empty envelope. NATS answers "no responders" for a dead peer, so
  *    it is noticed even if no group has traffic. Nodes without a common shard do so less often, or each node of a large
  *    cluster would spend more on keepalives than on heartbeats.

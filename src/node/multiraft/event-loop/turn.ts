@@ -3,7 +3,7 @@
  *
  * One pass is a turn: propose commands and request read indexes, take each group's `Ready`, write them all with one
  * append and sync, send messages, apply entries, and respond. While a sync is in flight, the next turn's writes queue
- * behind it in the log (group commit). docs/architecture.md, "The event loop", explains the order.
+ * behind it in the log (group commit). docs/internals/architecture.md, "The event loop", explains the order.
  *
  * Invariants:
  * 1. Messages that depend on the log are sent only once that data is durable (`messagesAfterPersist`).

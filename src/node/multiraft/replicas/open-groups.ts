@@ -274,7 +274,7 @@ function restore(
     if (wal.damage !== undefined) return { damage: wal.damage };
     if (position.appliedIndex > 0) return { damage: 'there is state and no log' };
     // A replica that was removed and not yet rebuilt must never restart with the initial configuration
-    // (docs/pitfalls.md 22).
+    // (docs/internals/pitfalls.md 22).
     return mayFound ? firstState(maps.current, shard) : { damage: undefined };
   }
   if (recovered.damage !== undefined) return { damage: recovered.damage };

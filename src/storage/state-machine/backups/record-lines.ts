@@ -1,4 +1,4 @@
-/** Encodes a shard's records for a backup, as self-describing JSON lines (docs/data-format.md, "Backups"). */
+/** Encodes a shard's records for a backup, as self-describing JSON lines (docs/internals/data-format.md, "Backups"). */
 import { isUtf8 } from 'node:buffer';
 import { type BucketId, userKeyOf } from '../../../base/index.js';
 import { changeWords, KeyChange, type Version } from '../../../protocol/wire/index.js';

@@ -1,5 +1,5 @@
 /**
- * Keeps the commands of one entry in the order of their calls (docs/protocol.md, "Call order").
+ * Keeps the commands of one entry in the order of their calls (docs/internals/protocol.md, "Call order").
  *
  * Invariants:
  * 1. A command that names a predecessor is executed only directly after it, and only if every command of its batch so

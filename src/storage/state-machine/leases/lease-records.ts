@@ -1,5 +1,5 @@
 /**
- * The record formats of leases and leased keys (docs/data-format.md).
+ * The record formats of leases and leased keys (docs/internals/data-format.md).
  *
  *   lease      = ttl:u48 flags:u8 bucket:u16 name               under the revision of its grant
  *   leased key = revision of its lease:u48 bucket:u16 key       under the revision of its write, its bucket:u16 and its key

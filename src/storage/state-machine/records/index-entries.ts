@@ -1,6 +1,6 @@
 /**
  * The entries of the ordered index. They describe a key's stored value, so that listing and counting keys need not read
- * large values. These bytes are on disk (docs/data-format.md).
+ * large values. These bytes are on disk (docs/internals/data-format.md).
  *
  *   entry = 1                                         nothing is known: written below feature level 15 (empty in release 0.1)
  *         | 2                                         the stored value is small

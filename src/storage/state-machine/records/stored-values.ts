@@ -1,5 +1,5 @@
 /**
- * The on-disk format of values in the engine (docs/data-format.md).
+ * The on-disk format of values in the engine (docs/internals/data-format.md).
  *
  *   value = flags:u8 revision:u48 [expires:u48] [length of versions:u32] bytes [versions] [crc:u32]
  */

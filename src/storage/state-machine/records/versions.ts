@@ -1,5 +1,5 @@
 /**
- * The on-disk format of a key's history (docs/data-format.md). Older versions are stored inside the value's record, so
+ * The on-disk format of a key's history (docs/internals/data-format.md). Older versions are stored inside the value's record, so
  * they move with it and no other code has to know about them.
  *
  *   versions = written:u48 kind:u8 older*                                   of the value itself, then the older ones, newest first

@@ -1,6 +1,6 @@
 /**
  * The outcome record: the changes to a shard's sessions made by the entries of one engine batch, entry by entry
- * (docs/data-format.md). Hot path: bytes are written as commands are applied, and nothing else is kept.
+ * (docs/internals/data-format.md). Hot path: bytes are written as commands are applied, and nothing else is kept.
  *
  *   record = entry*
  *   entry  = session time:u48 count:u16 (client id, ackedBelow:u48)* count:u32 (client id, outcome)*

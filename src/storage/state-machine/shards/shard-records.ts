@@ -1,5 +1,5 @@
 /**
- * The formats of a shard's basic records (docs/data-format.md): its applied position, its arc, and the buckets that it
+ * The formats of a shard's basic records (docs/internals/data-format.md): its applied position, its arc, and the buckets that it
  * has dropped.
  */
 import {

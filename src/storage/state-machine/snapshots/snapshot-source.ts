@@ -1,5 +1,5 @@
 /**
- * Serializes a shard's state as a snapshot stream (docs/data-format.md).
+ * Serializes a shard's state as a snapshot stream (docs/internals/data-format.md).
  *
  *   snapshot = header pair* trailer
  *   header   = "H" length:u32 JSON {version, shardId, index, term, configuration (base64)}

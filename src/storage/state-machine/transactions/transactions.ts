@@ -1,5 +1,5 @@
 /**
- * The participant side of two-phase commit: applies the steps of transactions to a shard (docs/protocol.md,
+ * The participant side of two-phase commit: applies the steps of transactions to a shard (docs/internals/protocol.md,
  * "Transactions"). The primary shard (`home`) of a transaction records its decision.
  *
  * Invariants:

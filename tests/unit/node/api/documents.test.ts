@@ -1,5 +1,5 @@
 /**
- * Goal: docs/errors.md, docs/api.md and docs/protocol.md match the code.
+ * Goal: docs/errors.md, docs/api.md and docs/internals/protocol.md match the code.
  * Method: tables and protobuf blocks are compared with the sources, in both directions.
  */
 import { readFileSync } from 'node:fs';
@@ -26,7 +26,7 @@ import { exitCodeOf } from '../../../../src/tools/terminal/exit-codes.js';
 const read = (...path: string[]): string => readFileSync(join(process.cwd(), ...path), 'utf8');
 const errors = read('docs', 'errors.md');
 const api = read('docs', 'api.md');
-const protocol = read('docs', 'protocol.md');
+const protocol = read('docs', 'internals', 'protocol.md');
 
 /** The columns: code, meaning, happened, whether to retry, what to do, exit code, status. */
 const errorRows = [...errors.matchAll(/^\| <a id="(\w+)"><\/a>([A-Z_]+) \| (.+) \|$/gm)].map(
@@ -54,7 +54,7 @@ test('every row of docs/errors.md has all its facts, and statuses and exit codes
   }
 });
 
-test('docs/protocol.md numbers the codes as the wire does', (t) => {
+test('docs/internals/protocol.md numbers the codes as the wire does', (t) => {
   for (const code of errorCodes) t.regex(protocol, new RegExp(`\\| ${codeNumber(code)} \\| ${code} \\|`), code);
 });
 
@@ -69,7 +69,7 @@ function definitions(text: string): Map<string, string> {
 const describedIn = (page: string): Map<string, string> =>
   definitions([...page.matchAll(/```proto\n([\s\S]*?)```/g)].map(([, block]) => block).join('\n'));
 
-test('docs/api.md and docs/protocol.md have the messages of the schema, field by field', (t) => {
+test('docs/api.md and docs/internals/protocol.md have the messages of the schema, field by field', (t) => {
   const publicSchema = definitions(read('src', 'protocol', 'proto', 'service.proto'));
   const schema = definitions(read('src', 'protocol', 'proto', 'kv.proto'));
   t.deepEqual(Object.fromEntries(describedIn(api)), Object.fromEntries(publicSchema));
@@ -102,7 +102,7 @@ test('the rows about operations in docs/api.md are what scripts/build-operation-
   t.is(withOperationTables(api.replace('| get | `key`;', '| get | `lock`;')), api);
 });
 
-test('docs/protocol.md places keys where the ring does', async (t) => {
+test('docs/internals/protocol.md places keys where the ring does', async (t) => {
   await initHash();
   const rows = [...protocol.matchAll(/^\| `([^`]+)` \| `([0-9a-f]{8})` \|$/gm)];
   t.true(rows.length >= 6);
@@ -115,6 +115,6 @@ test('docs/api.md names every header', (t) => {
     t.true(api.includes(name), name);
 });
 
-test('docs/protocol.md names the bound of the window', (t) => {
+test('docs/internals/protocol.md names the bound of the window', (t) => {
   t.true(protocol.includes(`(${maxSpan} in the`));
 });

@@ -37,3 +37,9 @@ export function withoutFirst<Item>(list: Item[], count: number): Item[] {
   list.splice(0, count);
   return list;
 }
+
+/** The items before the first one that does not match. */
+export function takeWhile<Item>(items: readonly Item[], matches: (item: Item) => boolean): readonly Item[] {
+  const end = items.findIndex((item) => !matches(item));
+  return end < 0 ? items : items.slice(0, end);
+}

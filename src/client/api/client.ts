@@ -44,7 +44,7 @@ export class RequestsClient extends CoreClient implements KeyClient {
 
   constructor(private readonly parts: RequestsParts) {
     const { clock, random, timeoutMs, traceparent, maxInFlight } = parts;
-    super({ timeoutMs, traceparent, copiesArguments: true });
+    super({ timeoutMs, traceparent, capture: 'all' });
     this.transport = new ApiTransport(parts);
     const maxBulkInFlight = maxPublicBatch * Math.min(maxBulkBatches, Math.ceil(maxInFlight / slotsPerBatch));
     this.calls = orderedCalls(this.transport, clock, random, { maxInFlight, maxBulkInFlight });

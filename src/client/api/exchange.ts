@@ -14,6 +14,7 @@ import {
   addAbortListener,
   attemptTimeout,
   type Call,
+  checkTimeout,
   LiveRequests,
   nodesPerBackoffStep,
   refusalBackoff,
@@ -86,9 +87,7 @@ export class Exchange {
 
   /** Sends a request that has no place in the order of calls. Rejects with its error, or with why no response came. */
   async ask<T>(apiCall: ApiCall<T>, timeoutMs: number, signal?: AbortSignal): Promise<T> {
-    if (!(timeoutMs > 0)) {
-      throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${timeoutMs}`);
-    }
+    checkTimeout(timeoutMs);
     if (signal?.aborted) throw abortedError(signal, 'no');
     const { clock, traceparent } = this.deps;
     const limits = { timeoutMs, deadlineMs: clock.nowMs() + timeoutMs, traceparent: traceparent?.() };

@@ -7,7 +7,7 @@
  * 2. A call is not sent again if it could then take effect after a later one.
  * 3. Once a write is given up with an unknown outcome, the writes that are sent later ask for a fence.
  */
-import { isRingraftError, RingraftError } from '../../base/index.js';
+import { isRingraftError, RingraftError, takeWhile } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { encodePublicRequest, isWithinTransactionRights, keyBatchHeader } from '../../protocol/wire/index.js';
 import type { Attempt, AttemptHandler } from './attempt.js';
@@ -29,11 +29,6 @@ const keyBatchHeaders = { ...protobufHeaders, [keyBatchHeader]: 'true' };
 
 type Requests = readonly PendingKeyRequest[];
 type Step = { readonly subject: string; readonly requests: Requests };
-
-function leading(requests: Requests, matches: (pending: PendingKeyRequest) => boolean): Requests {
-  const end = requests.findIndex((pending) => !matches(pending));
-  return end < 0 ? requests : requests.slice(0, end);
-}
 
 const isWrite = ({ apiCall }: PendingKeyRequest): boolean => apiCall.isWrite;
 export const isAbandoned = ({ isDecided, happened, call }: PendingRequest): boolean =>
@@ -94,7 +89,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
       pending.call.needsFence ||= this.needsFence && isWrite(pending);
     }
     const step = isSupported ? this.longestStep(keepingRepeatable(due)) : this.plainStep(due);
-    const reads = leading(due, (pending) => !isWrite(pending));
+    const reads = takeWhile(due, (pending) => !isWrite(pending));
     let alone = reads.length > 0 ? reads : due.slice(0, 1);
     if ((!isSupported || this.place.isLeaderless) && ++this.bestEffortSteps > maxBestEffortSteps) {
       alone = due;
@@ -156,15 +151,15 @@ export class KeyBatch implements Carrier, AttemptHandler {
     const { prefix, bucket, forms } = this.place;
     const { name, operation } = (due[0] as PendingKeyRequest).apiCall.request;
     const isLimited = forms.isLimited(bucket);
-    const same = leading(due, ({ apiCall }) => apiCall.request.name === name);
+    const same = takeWhile(due, ({ apiCall }) => apiCall.request.name === name);
     const inBody = (verb: string, requests: Requests): Step => ({ subject: `${prefix}.${verb}.${bucket}`, requests });
     const inSubject = (verb: string, requests: Requests): Step => {
       const root = `${prefix}.${verb}.${bucket}`;
-      const fitting = leading(requests, ({ apiCall }) => unfitForKeyForm(apiCall.request, root) === undefined);
+      const fitting = takeWhile(requests, ({ apiCall }) => unfitForKeyForm(apiCall.request, root) === undefined);
       return { subject: `${root}.${operation.key.toString()}`, requests: fitting };
     };
     const transactional = (): Requests =>
-      leading(due, ({ apiCall: { request } }) => isWithinTransactionRights(request.name, request.options));
+      takeWhile(due, ({ apiCall: { request } }) => isWithinTransactionRights(request.name, request.options));
     const candidates = [
       () => (isLimited ? inSubject(name, same) : inBody(name, same)),
       () => (isLimited ? inBody(name, same) : inSubject(name, same)),
@@ -183,7 +178,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
   /** A node up to release 0.3 applies the writes of a plain batch in order, unless it has to retry one. */
   private plainStep(due: Requests): Step | undefined {
     const subject = `${this.place.prefix}.batch.${this.place.bucket}`;
-    return this.mayUse(subject) ? { subject, requests: leading(due, isWrite) } : undefined;
+    return this.mayUse(subject) ? { subject, requests: takeWhile(due, isWrite) } : undefined;
   }
 
   private mayUse(subject: string): boolean {

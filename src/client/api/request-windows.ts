@@ -1,5 +1,6 @@
 /** Limits on the requests whose responses are large, which the core's admission cannot know. */
 import type { Clock } from '../../base/index.js';
+import { LinkEstimate, minWindowBytes } from '../core/index.js';
 import type { PendingRequest, RequestWindow } from './pending-request.js';
 
 type Send = (pending: PendingRequest) => void;
@@ -58,10 +59,7 @@ export class WeightedWindow implements RequestWindow {
   };
 }
 
-const targetBacklogMs = 250;
-const minWindowBytes = 64 * 1024;
 const maxWindowBytes = 8 * 1024 * 1024;
-const maxGrowth = 8;
 const resultOverheadBytes = 64;
 /** The assumed size of the first results. Caution costs a round trip; it is the most that a streamed batch returns. */
 const usualGuessBytes = 1024;
@@ -71,7 +69,7 @@ const slowBytesPerMs = 1000;
 /** What the bulk reads of a client have measured of its link. */
 export class Downlink {
   windowBytes = minWindowBytes;
-  minRoundTripMs = 2 * targetBacklogMs;
+  readonly estimate = new LinkEstimate(1);
   isSlow = false;
 }
 
@@ -120,9 +118,8 @@ export class ReadWindow extends WeightedWindow {
     if (!sample.pending.isSettled) return;
     this.sample = undefined;
     const tookMs = Math.max(1, this.progressMs - sample.beganMs);
-    this.link.minRoundTripMs = Math.min(this.link.minRoundTripMs, tookMs);
-    const factor = Math.min(maxGrowth, (targetBacklogMs + this.link.minRoundTripMs) / tookMs);
-    this.limit = Math.min(maxWindowBytes, Math.max(factor < 1 ? minWindowBytes : this.limit, factor * sample.bytes));
+    const carried = this.link.estimate.windowFor(sample.bytes / tookMs, tookMs, sample.bytes);
+    this.limit = Math.min(maxWindowBytes, Math.max(carried < sample.bytes ? minWindowBytes : this.limit, carried));
     this.link.windowBytes = this.limit;
     if (2 * sample.bytes >= minWindowBytes) this.link.isSlow = sample.bytes < slowBytesPerMs * tookMs;
   }

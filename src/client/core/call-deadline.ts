@@ -6,6 +6,12 @@ const namedTime = /\b(within|gave up after|not connected to NATS for) [\d.]+ ms\
 /** A node gives up shortly before the deadline, so that its error still reaches the client. */
 const usedUpShare = 0.75;
 
+/** Throws BAD_REQUEST unless there is time for a request. */
+export function checkTimeout(timeoutMs: number): void {
+  if (timeoutMs > 0) return;
+  throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${timeoutMs}`);
+}
+
 export class CallDeadline {
   readonly atMs: number;
 

@@ -4,6 +4,12 @@ import { toBytes } from './operation-builder.js';
 import type { TransactionRequest } from './transactions/types.js';
 import type { Key } from './types.js';
 
+/**
+ * What a client copies. With `allButBytes`, callers leave the keys and values of single and bulk calls, and the bounds of a
+ * scan, unchanged until the call has ended. With `nothing`, they never modify what they have passed.
+ */
+export type Capture = 'all' | 'allButBytes' | 'nothing';
+
 export function captureBytes(given: Key, what: string): Buffer {
   if (given === '') return emptyBytes;
   const bytes = toBytes(given, what);

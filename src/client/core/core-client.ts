@@ -4,9 +4,10 @@ import type { TransactionScope } from '../../protocol/wire/index.js';
 import { checkedMany, noOptions, togetherOptions, transactionOptions, wrongField } from './accepted-options.js';
 import { valueIn } from './batch.js';
 import { type BulkErrorIn, BulkOutcomes } from './bulk-outcomes.js';
+import { checkTimeout } from './call-deadline.js';
 import type { Call } from './calls/call.js';
 import { CallScheduler } from './calls/scheduler.js';
-import { captureBytes, captureFields, captureTransaction } from './capture.js';
+import { type Capture, captureBytes, captureFields, captureTransaction } from './capture.js';
 import { KeyCall, type Settle, unordered } from './key-call.js';
 import { asData } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
@@ -58,10 +59,7 @@ export const immediateCalls = (transport: Transport, clock: Clock): CallSink => 
 export type CoreSettings = {
   readonly timeoutMs: number;
   readonly traceparent: TraceSource | undefined;
-  /** False if callers never modify what they have passed. */
-  readonly copiesArguments: boolean;
-  /** Exempts the keys and values of single and bulk calls, which callers leave unchanged until the call has ended. */
-  readonly borrowsBytes?: boolean;
+  readonly capture: Capture;
   readonly bulkErrorIn?: BulkErrorIn;
 };
 
@@ -160,7 +158,7 @@ export abstract class CoreClient extends ManyMethods {
       const own: TransactionOptions & Abortable = { ...checkedOptions(options, transactionOptions) };
       checkNames(own);
       checkTransaction(request, own.requestId);
-      const captured = this.settings.copiesArguments ? captureTransaction(request) : request;
+      const captured = this.settings.capture === 'nothing' ? request : captureTransaction(request);
       const call = new TransactionCall(bucket, captured, own, this.timeoutOf(own), resolve, reject);
       call.maxJsonBytes = maxJsonBytes;
       call.allowed = allowed;
@@ -209,7 +207,7 @@ export abstract class CoreClient extends ManyMethods {
     if (options === noOptions) return options;
     const checked = checkedOptions(options, method.options.either);
     checkNames(checked);
-    return this.settings.copiesArguments ? captureFields(checked) : checked;
+    return this.settings.capture === 'nothing' ? checked : captureFields(checked);
   }
 
   private callOf<T>(
@@ -221,7 +219,7 @@ export abstract class CoreClient extends ManyMethods {
     onResult: Settle<T>,
     onError: Settle<Error>,
   ): KeyCall {
-    const bytesOf = this.settings.copiesArguments && !this.settings.borrowsBytes ? captureBytes : toBytes;
+    const bytesOf = this.settings.capture === 'all' ? captureBytes : toBytes;
     const keyBytes = bytesOf(key, 'key');
     const argument = value === '' ? emptyBytes : bytesOf(value, method.takes === 'member' ? 'member' : 'value');
     return new KeyCall(method, bucket, keyBytes, argument, options, this.timeoutOf(options), onResult, onError);
@@ -229,8 +227,8 @@ export abstract class CoreClient extends ManyMethods {
 
   private timeoutOf(options: TransactionOptions): number {
     const timeoutMs = options.timeoutMs ?? this.settings.timeoutMs;
-    if (timeoutMs > 0) return timeoutMs;
-    throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${timeoutMs}`);
+    checkTimeout(timeoutMs);
+    return timeoutMs;
   }
 
   private submit(call: Call, options: Abortable & { readonly [callOrder]?: CallOrder }): void {

@@ -16,12 +16,13 @@ export {
 } from './accepted-options.js';
 export { batchResult, valueIn } from './batch.js';
 export { BulkOutcomes } from './bulk-outcomes.js';
-export { CallDeadline } from './call-deadline.js';
+export { CallDeadline, checkTimeout } from './call-deadline.js';
 export { abortedError } from './calls/aborts.js';
 export { Call, type Cancellable, type KeyAccess, type Turn } from './calls/call.js';
 export { Fifo } from './calls/fifo.js';
+export { LinkEstimate, minWindowBytes } from './calls/link-estimate.js';
 export { CallScheduler } from './calls/scheduler.js';
-export { captureBytes, copyIfBytes } from './capture.js';
+export { type Capture, captureBytes, copyIfBytes } from './capture.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';
 export { ClosableClock } from './closable-clock.js';
 export {

@@ -1,6 +1,6 @@
 /** Captures the arguments of scans, finds and counts, which read them again for every page. */
 import { checkedOptions, type KnownOptions } from '../../base/index.js';
-import { captureFields } from './capture.js';
+import { type Capture, captureFields } from './capture.js';
 import { type Abortable, abortSignal } from './core-client.js';
 import { type ScanHooks, timeLeft } from './scan-hooks.js';
 
@@ -8,10 +8,10 @@ import { type ScanHooks, timeLeft } from './scan-hooks.js';
 export function captureRange<Options extends object>(
   options: Options,
   known: KnownOptions,
-  copiesBytes = true,
+  capture: Capture = 'all',
 ): Options {
   const checked = checkedOptions(options, known);
-  const own: Options & { readonly filter?: unknown } = copiesBytes ? captureFields(checked) : { ...checked };
+  const own: Options & { readonly filter?: unknown } = capture === 'all' ? captureFields(checked) : { ...checked };
   return Array.isArray(own.filter) ? { ...own, filter: [...own.filter] } : own;
 }
 

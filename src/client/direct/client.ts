@@ -1,6 +1,6 @@
 /** The direct client: the routing layer behind the core's key queues and admission. */
 import type { Bus } from '../../protocol/transport/index.js';
-import { type CallScheduler, type ConnectOptions, orderedCalls } from '../core/index.js';
+import { type CallScheduler, type Capture, type ConnectOptions, orderedCalls } from '../core/index.js';
 import { connectRouting, RoutingClient, type RoutingDeps } from '../routing/index.js';
 
 const defaultMaxInFlight = 8192;
@@ -10,8 +10,8 @@ export class Client extends RoutingClient {
   protected readonly calls: CallScheduler;
 
   /** @internal */
-  constructor(deps: RoutingDeps, options: ConnectOptions, borrowsBytes: boolean) {
-    super(deps, options, true, borrowsBytes);
+  constructor(deps: RoutingDeps, options: ConnectOptions, capture: Capture) {
+    super(deps, options, capture);
     const maxInFlight = options.maxInFlight ?? defaultMaxInFlight;
     this.calls = orderedCalls(this.transport, deps.clock, deps.random, {
       maxInFlight,
@@ -29,9 +29,9 @@ export class Client extends RoutingClient {
  * The client does not copy keys, values or the bounds of a scan, so do not modify their bytes until the call has ended.
  */
 export function connectClient(bus: Bus, options: ConnectOptions): Promise<Client> {
-  return connectRouting(bus, options, (deps) => new Client(deps, options, true));
+  return connectRouting(bus, options, (deps) => new Client(deps, options, 'allButBytes'));
 }
 
 /** Like `connectClient`, for a store, whose calls copy all their arguments. */
 export const connectCopyingClient = (bus: Bus, options: ConnectOptions): Promise<Client> =>
-  connectRouting(bus, options, (deps) => new Client(deps, options, false));
+  connectRouting(bus, options, (deps) => new Client(deps, options, 'all'));

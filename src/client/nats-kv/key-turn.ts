@@ -9,7 +9,7 @@
  * 2. The writes that follow one with an unknown outcome ask for a fence.
  * 3. A batch is never resent: a late copy could apply a write that had failed, after its successors.
  */
-import { emptyBytes, highest, lowest, RingraftError, type Timer } from '../../base/index.js';
+import { emptyBytes, highest, lowest, RingraftError, type Timer, takeWhile } from '../../base/index.js';
 import {
   answerHeaders,
   encodeRawBatch,
@@ -126,8 +126,7 @@ export class KeyTurn {
       if (lastWriteAt > 0) return this.sendTogether(calls.slice(0, lastWriteAt));
     }
     if (!first.isWrite && !this.isDerivable(first)) {
-      const writeAt = calls.findIndex(({ isWrite }) => isWrite);
-      return this.sendTogether(writeAt < 0 ? calls : calls.slice(0, writeAt));
+      return this.sendTogether(takeWhile(calls, ({ isWrite }) => !isWrite));
     }
     const mayBatch = first.isWrite && this.kind?.keepsCallOrder && !(isShort && this.requester.resender.expectsLoss);
     const batch = mayBatch ? this.nextBatch() : [];
@@ -147,15 +146,14 @@ export class KeyTurn {
     let isCurrentKnown = this.current !== undefined;
     let mayMix = this.mayMix;
     let isMixed = false;
-    const end = this.calls.findIndex((call) => {
-      if (!call.isWrite) return !(isCurrentKnown && this.isDerivable(call));
+    return takeWhile(this.calls, (call) => {
+      if (!call.isWrite) return isCurrentKnown && this.isDerivable(call);
       isCurrentKnown &&= !hasOption(call, requestHeaders.expectedRevision);
       mayMix &&= !hasOption(call, requestHeaders.purge);
       isMixed ||= call.request.operation !== operation;
       freeBytes -= call.request.payload.length + bytesPerWrite;
-      return freeBytes < 0 || (isMixed && !mayMix);
+      return freeBytes >= 0 && (mayMix || !isMixed);
     });
-    return end < 0 ? this.calls : this.calls.slice(0, end);
   }
 
   private fetchHeaders(calls: readonly KvCall[]): Promise<NatsHeaders> {

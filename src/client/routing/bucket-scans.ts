@@ -21,7 +21,7 @@ import {
   type ScanPair,
   splitsLeaderless,
 } from '../../protocol/wire/index.js';
-import type { RingRange, RingraftClient, ScanItem, ScanOptions } from '../core/index.js';
+import type { Capture, RingRange, RingraftClient, ScanItem, ScanOptions } from '../core/index.js';
 import {
   addExpiries,
   boundsIn,
@@ -65,7 +65,7 @@ export type BucketScansParts = {
   readonly random: Random;
   readonly inbox: Inbox;
   readonly backlog: LinkBacklog;
-  readonly copiesBytes: boolean;
+  readonly capture: Capture;
   readonly routes: RoutingTable;
   readonly presence: Presence;
   readonly buckets: BucketNames;
@@ -91,7 +91,7 @@ export class BucketScans {
   constructor(private readonly parts: BucketScansParts) {}
 
   scan(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
-    return eagerly(() => this.items(bucket, captureRange(options, scanOptions, this.parts.copiesBytes)));
+    return eagerly(() => this.items(bucket, captureRange(options, scanOptions, this.parts.capture)));
   }
 
   private async *items(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {

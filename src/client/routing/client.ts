@@ -8,6 +8,7 @@ import { type ClusterMapAnswer, type MapBucket, writerOfClient } from '../../pro
 import type {
   BatchOperation,
   BatchResult,
+  Capture,
   ConnectOptions,
   ManyKeys,
   Method,
@@ -104,10 +105,10 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   private readonly ending: Shutdown;
 
   /** @internal */
-  constructor(deps: RoutingDeps, options: ConnectOptions, copiesArguments: boolean, borrowsBytes = false) {
+  constructor(deps: RoutingDeps, options: ConnectOptions, capture: Capture) {
     const { cluster, door, node, traceparent } = options;
     const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
-    super({ timeoutMs, traceparent, copiesArguments, borrowsBytes, bulkErrorIn: lookupErrorIn });
+    super({ timeoutMs, traceparent, capture, bulkErrorIn: lookupErrorIn });
     const { bus, inbox, maps, routes, clock, random } = deps;
     this.deps = deps;
     this.timeoutMs = timeoutMs;
@@ -182,7 +183,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const scanParts = { ...deps, levels, buckets: this.buckets, onMapDoubted: () => this.doubtMap() };
     this.snapshots = new Snapshots({ ...scanParts, ask: (...all) => this.administration.scanSnapshot(...all) });
     this.scans = new BucketScans({
-      copiesBytes: copiesArguments && !borrowsBytes,
+      capture,
       backlog,
       ...scanParts,
       cluster,

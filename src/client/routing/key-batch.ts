@@ -7,7 +7,15 @@
  * 2. A write that was given up is fenced before a later write is sent on its own.
  * 3. A call is taken out of a chain, and built again, only if no copy of its operation can have taken effect.
  */
-import { type Clock, type Happened, isRingraftError, lowest, RingraftError, type Timer } from '../../base/index.js';
+import {
+  type Clock,
+  type Happened,
+  isRingraftError,
+  lowest,
+  RingraftError,
+  type Timer,
+  takeWhile,
+} from '../../base/index.js';
 import {
   type MapBucket,
   type Operation,
@@ -101,11 +109,6 @@ class Member extends RoutedCall {
 
 const isRunning = ({ state }: Member): boolean => state === 'chained' || state === 'alone';
 const isWrite = ({ call }: Member): boolean => call.isWrite;
-
-function leading(members: readonly Member[], matches: (member: Member) => boolean): readonly Member[] {
-  const end = members.findIndex((member) => !matches(member));
-  return end < 0 ? members : members.slice(0, end);
-}
 
 const isLoggable = ({ method: { kind }, options }: KeyCall): boolean =>
   (kind === OperationKind.Get || kind === OperationKind.Exists) && options.revision === undefined;
@@ -231,15 +234,15 @@ export class KeyBatch {
     if (this.startChain(candidates, bucket, true)) return;
     // Only reads that the log cannot serve go together, unless no write follows.
     const isPlainRead = ({ call }: Member) => !call.isWrite && !(afterWrites > 0 && this.logsReads && isLoggable(call));
-    for (const member of isPlainRead(first) ? leading(members, isPlainRead) : [first]) this.startAlone(member);
+    for (const member of isPlainRead(first) ? takeWhile(members, isPlainRead) : [first]) this.startAlone(member);
   }
 
   private startUnlinked(first: Member, bucket: MapBucket): void {
     const { members } = this;
     const isLate = this.deps.clock.nowMs() - this.startMs > exactOrderShare * first.call.timeoutMs;
-    const writes = isLate ? members.filter(isWrite) : leading(members, isWrite);
+    const writes = isLate ? members.filter(isWrite) : takeWhile(members, isWrite);
     const [write] = writes;
-    if (write === undefined) for (const read of leading(members, (member) => !isWrite(member))) this.startAlone(read);
+    if (write === undefined) for (const read of takeWhile(members, (member) => !isWrite(member))) this.startAlone(read);
     else if (bucket.merging !== undefined) for (const member of writes) this.startAlone(member);
     else {
       // A write that turns into a transaction would be overtaken by the rest of its message.

@@ -11,7 +11,7 @@ export class NodeClient extends RoutingClient {
   protected calls: CallSink;
 
   constructor(deps: RoutingDeps, options: ConnectOptions) {
-    super(deps, options, false);
+    super(deps, options, 'nothing');
     this.calls = immediateCalls(this.transport, deps.clock);
   }
 

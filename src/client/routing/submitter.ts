@@ -1,9 +1,9 @@
 /** Prepares operations for the pipeline, and runs those that are steps of a longer call. */
-import { type Clock, RingraftError } from '../../base/index.js';
+import type { Clock } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import { type Operation, OperationKind } from '../../protocol/wire/index.js';
-import { checkSize, nameTrace, type TraceSource } from '../core/index.js';
+import { checkSize, checkTimeout, nameTrace, type TraceSource } from '../core/index.js';
 import { cancelledError } from './call-scope.js';
 import { prepareForLevel } from './feature-gates.js';
 import type { OldValues } from './old-values.js';
@@ -47,9 +47,7 @@ export class Submitter {
     nameTrace(operation, traceparent);
     return new Promise((resolve, reject) => {
       scope?.check();
-      if (!(timeoutMs > 0)) {
-        throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${timeoutMs}`);
-      }
+      checkTimeout(timeoutMs);
       const cancel = (): void => sink.fail(pending, cancelledError(pipeline.cancel(pending)));
       const sink: OutcomeSink = {
         scope,

@@ -1,11 +1,12 @@
 /** Aborts calls by their `AbortSignal`. */
 import { type Happened, RingraftError } from '../../../base/index.js';
+import { addAbortListener, removeAbortListener } from '../abort-listeners.js';
 import type { Call } from './call.js';
 
 export const abortedError = (signal: AbortSignal, happened: Happened): RingraftError =>
   new RingraftError('CLOSED', 'the caller gave up: the signal was aborted', { happened, cause: signal.reason });
 
-/** The calls of each signal. A signal has one listener, because adding one takes time in proportion to their number. */
+/** The calls of each signal, which are aborted together. */
 export class SignalListeners {
   private readonly entries = new Map<AbortSignal, { readonly calls: Set<Call>; readonly listener: () => void }>();
 
@@ -21,7 +22,7 @@ export class SignalListeners {
       const calls = new Set<Call>();
       entry = { calls, listener: () => this.onAbort(signal, [...calls]) };
       this.entries.set(signal, entry);
-      signal.addEventListener('abort', entry.listener);
+      addAbortListener(signal, entry.listener);
     }
     entry.calls.add(call);
   }
@@ -30,6 +31,6 @@ export class SignalListeners {
     const entry = this.entries.get(signal);
     if (!entry?.calls.delete(call) || entry.calls.size > 0) return;
     this.entries.delete(signal);
-    signal.removeEventListener('abort', entry.listener);
+    removeAbortListener(signal, entry.listener);
   }
 }

@@ -3,10 +3,7 @@
  * a socket cannot be withdrawn or overtaken, so a longer backlog would delay lease renewals and outlive aborts.
  */
 import type { Clock } from '../../../base/index.js';
-
-const targetBacklogMs = 250;
-const minWindowBytes = 64 * 1024;
-const maxGrowth = 8;
+import { LinkEstimate, minWindowBytes } from './link-estimate.js';
 
 export class LinkWindow {
   private windowBytes = minWindowBytes;
@@ -15,7 +12,7 @@ export class LinkWindow {
   private sinceMs = 0;
   /** A confirmation also waits for bytes that are added later in its turn, so the next one alone would show too high a rate. */
   private previous = { bytes: 0, ms: 0 };
-  private minRoundTripMs = Number.POSITIVE_INFINITY;
+  private readonly estimate = new LinkEstimate(2);
   /** Identifies the confirmation that is awaited, if any. */
   private confirmation: Promise<void> | undefined;
   /** The last calls ended without a connection. Until it returns, a limit would only make a bulk call fail slowly. */
@@ -70,8 +67,7 @@ export class LinkWindow {
   }
 
   private resize(bytesPerMs: number, roundTripMs: number, bytes: number): void {
-    this.minRoundTripMs = Math.min(this.minRoundTripMs, roundTripMs, 2 * targetBacklogMs);
-    const carried = bytesPerMs * (targetBacklogMs + 2 * this.minRoundTripMs);
-    this.windowBytes = Math.max(minWindowBytes, Math.min(carried, maxGrowth * Math.max(bytes, this.windowBytes)));
+    const carried = this.estimate.windowFor(bytesPerMs, roundTripMs, Math.max(bytes, this.windowBytes));
+    this.windowBytes = Math.max(minWindowBytes, carried);
   }
 }

@@ -32,7 +32,7 @@ export class ScriptedClient extends CoreClient {
   flush = async () => {};
 
   constructor(maxInFlight = 1000) {
-    super({ timeoutMs: 5000, traceparent: undefined, copiesArguments: true });
+    super({ timeoutMs: 5000, traceparent: undefined, capture: 'all' });
     const record = (calls: readonly AnyCall[]) => {
       this.turns.push(calls);
       for (const call of calls) {

@@ -3,8 +3,8 @@
 // library, for programs that run no node and need no RocksDB. `npm run pack -- DIRECTORY` writes them to that
 // directory.
 import { spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join, posix, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { bootstrap, npmCommand } from './bootstrap.mjs';
 
@@ -25,6 +25,29 @@ function layOut(description, readme, parts) {
   return directory;
 }
 
+/** The last entry of `files` that covers a path decides whether the package has it. */
+function isShipped(path) {
+  const entries = ['README.md', 'LICENSE', ...whole.files];
+  const last = entries.findLast((entry) => `${path}/`.startsWith(`${entry.replace(/^!/, '')}/`));
+  return last !== undefined && !last.startsWith('!');
+}
+
+/** In the staged pages, replaces each link to a file that is not shipped with that file's path in the repository. */
+function replaceUnshippedLinks(directory) {
+  const pages = readdirSync(directory, { recursive: true }).filter((path) => path.endsWith('.md') && isShipped(path));
+  for (const page of pages) {
+    const file = join(directory, page);
+    const text = readFileSync(file, 'utf8').replaceAll(
+      /\[([^[\]]+)\]\(([\w./@-]+)(?:#[\w-]*)?\)/g,
+      (link, label, target) => {
+        const path = posix.join(posix.dirname(page), target);
+        return isShipped(path) || !existsSync(join(root, path)) ? link : `${label} (\`${path}\` in the repository)`;
+      },
+    );
+    writeFileSync(file, text);
+  }
+}
+
 function layOutWhole() {
   const { scripts, devDependencies, allowScripts, imports, ...description } = whole;
   // The package has no dist/src, so the two import paths of release 0.1 lead to the library.
@@ -36,7 +59,9 @@ function layOutWhole() {
   };
   // `npm pack` applies the exclusions.
   const paths = description.files.filter((path) => !path.startsWith('!'));
-  return layOut(description, 'README.md', Object.fromEntries(paths.map((path) => [path, path])));
+  const directory = layOut(description, 'README.md', Object.fromEntries(paths.map((path) => [path, path])));
+  replaceUnshippedLinks(directory);
+  return directory;
 }
 
 /** Stages the client package: the full package's library files, under another name. */

@@ -17,6 +17,7 @@ import {
   readJson,
   runCommand,
 } from '../support/installed.js';
+import { brokenLinksIn } from '../support/markdown-links.js';
 import { inDirectory } from '../support/temporary-directory.js';
 
 const maxClientBytes = 5_000_000;
@@ -43,11 +44,14 @@ t.test('the packed store bootstraps a cluster, and the packed client uses it', (
     await inDirectory('installed', async (whole) => {
       await install(whole, join(packages, `ringraft-${version}.tgz`));
       checkContents(t, whole);
+      const installed = join(whole, 'node_modules', 'ringraft');
+      const pages = filesIn(installed).filter((path) => path.endsWith('.md'));
+      t.same(brokenLinksIn(pages, installed), [], 'the links and pictures of the shipped pages resolve');
       const oldImports = `import { connectClient } from 'ringraft/dist/src/client/index.js';
         import { connectNats } from 'ringraft/dist/src/transport/index.js';`;
       const imported = await runCommand(whole, process.execPath, '--input-type=module', '-e', oldImports);
       t.equal(imported.code, 0, `the import paths of release 0.1 work: ${imported.stderr}`);
-      t.ok(bytesIn(join(whole, 'node_modules', 'ringraft')) < maxPackageBytes, 'the package is small');
+      t.ok(bytesIn(installed) < maxPackageBytes, 'the package is small');
       t.same(withInstallScripts(join(whole, 'node_modules')), [], 'nothing runs when it is installed');
       await checkPrograms(t, whole, async (server) => {
         await checkLibrary(t, whole, 'ringraft', server);

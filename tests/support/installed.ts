@@ -163,8 +163,10 @@ export async function checkPrograms(
 /** Checks that nothing is installed that is needed only to develop the store. */
 export function checkContents(t: Test, directory: string): void {
   const files = filesIn(join(directory, 'node_modules', 'ringraft'));
-  const unwanted = files.filter((path) => /^tests\/|\.test\.|\.map$|cities|(?<!\.d)\.ts$/.test(path));
-  t.same(unwanted, [], 'no tests, sources or data sets');
+  const unwanted = files.filter((path) =>
+    /^tests\/|^docs\/internals\/|\.test\.|\.map$|cities|(?<!\.d)\.ts$/.test(path),
+  );
+  t.same(unwanted, [], 'no tests, sources, internal pages or data sets');
   const readme = readFileSync(join(directory, 'node_modules', 'ringraft', 'README.md'), 'utf8');
   const linked = [...readme.matchAll(/\]\(([^):#]+)[#)]/g)].map(([, path = '']) => path);
   t.same(

@@ -228,7 +228,7 @@ const quickNames = ['put@1', 'put@256', 'get@256', 'batch-put@16', 'ycsb-a@256',
 /** The workloads that the README shows. */
 const headlineNames = ['put@1', 'put@16', 'put@256', 'get@1', 'get@256', 'ycsb-a@256', 'ycsb-b@256'];
 
-/** The workloads that docs/performance.md shows. */
+/** A broad selection, for the report in docs/internals/benchmarks.md. */
 const pageNames = [
   ...['put@1', 'put@16', 'put@256', 'put@1024', 'put@256/4KiB', 'put@64/64KiB'],
   ...['get@1', 'get@256', 'stale-get@256', 'batch-put@16', 'batch-get@16'],

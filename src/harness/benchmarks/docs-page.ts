@@ -1,12 +1,13 @@
 /**
- * Generates the benchmark results in docs/performance.md and the README. Only the text between two markers is generated.
+ * Generates the benchmark results in docs/internals/benchmarks.md, and their extracts in docs/performance.md and the
+ * README. Only the text between two markers is generated.
  */
 import { highest, RingraftError } from '../../base/index.js';
 import { formatCount } from '../../base/text/index.js';
 import type { Figure } from './charts.js';
 import { busyWords } from './machine.js';
 import type { PeerName } from './peer.js';
-import { isWeaker, partsOf, readsAnywhere } from './promises.js';
+import { isWeaker, partsOf, readsAnywhere, withOnly } from './promises.js';
 import { notesOf, shownMs } from './report.js';
 import type { Comparison, Meta, SystemResult, WorkloadResult } from './results.js';
 
@@ -51,13 +52,15 @@ const inOrder = <Item>(items: readonly Item[], isLast: (item: Item) => boolean):
   ...items.filter(isLast),
 ];
 
+const describeMachine = ({ processor, cores, memoryGb, system, disk, node }: Meta['machine']): string =>
+  `${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}`;
+
 function measuredOn({ machine, command, systems, repeats, seconds, shards, otherLoad }: Meta): string {
-  const { processor, cores, memoryGb, system, disk, node } = machine;
   const busy = busyWords(machine, otherLoad);
   const rows = systems.map(
     ({ title, version, deployment, client }) => `| ${title} | ${version} | ${deployment} | ${client} |`,
   );
-  return `\`${command}\` on ${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}.
+  return `\`${command}\` on ${describeMachine(machine)}.
 ${repeats === 1 ? 'One run' : `${repeats} interleaved repeats`} of ${seconds} s; Ringraft with ${shards} shards.${busy === undefined ? '' : ` **Not to be quoted:** ${busy}.`}
 
 | system | version | deployment and durability | client |
@@ -117,7 +120,7 @@ function memoryOf({ results }: WorkloadResult, systems: Meta['systems']): string
   return `Resident memory after loading: ${lines.join('; ')}.`;
 }
 
-/** The representative workloads for the README, with labels that make sense without docs/performance.md. */
+/** The representative workloads for the manual, with labels that need no explanation. */
 const headlines: Readonly<Record<string, string>> = {
   'put@1': 'put, one at a time',
   'put@16': 'put, 16 in flight',
@@ -133,24 +136,60 @@ const headlines: Readonly<Record<string, string>> = {
 /** The README's columns. Plain requests lead, because they are what a service in any language gets. */
 const headlineSystems: readonly PeerName[] = ['plain', 'ringraft', 'etcd', 'jetstream-sync', 'jetstream'];
 
-/** The README's table of operations per second. */
-export function headlinesOf({ meta, workloads }: Comparison): string {
-  const systems = headlineSystems
+/** The columns of docs/performance.md. */
+const summarySystems: readonly PeerName[] = ['plain', 'application', 'ringraft', 'etcd', 'jetstream-sync', 'jetstream'];
+
+/** Keeps only the given systems, in that order, so that a system without a column cannot count as the fastest. */
+function narrowedTo(names: readonly PeerName[], { meta, workloads }: Comparison): Comparison {
+  const systems = names
     .flatMap((wanted) => meta.systems.filter(({ name }) => name === wanted))
     .filter(({ name }) => workloads.some(({ results }) => results[name] !== undefined));
+  const isShown = (name: string): boolean => systems.some((system) => system.name === name);
+  return { meta: { ...meta, systems }, workloads: workloads.map((one) => withOnly(one, isShown)) };
+}
+
+function headlineTable({ meta: { systems }, workloads }: Comparison, unit: string, cellOf: CellWriter): string {
   const rows = Object.entries(headlines).flatMap(([name, words]) => {
     const one = workloads.find(({ workload }) => workload === name);
     if (one === undefined) return [];
     const cells = systems.map((system) => {
       const result = one.results[system.name];
-      return result === undefined ? '-' : emphasized(one, result);
+      return result === undefined ? '-' : cellOf(one, result);
     });
     return [[words, ...cells]];
   });
   const heads = systems.map(({ name, title }) => (isWeaker(name) ? `${title} (weaker promise)` : title));
-  const busy = busyWords(meta.machine, meta.otherLoad);
+  return markdownTable([unit, ...heads], rows);
+}
+
+function busyWarnings({ machine, otherLoad }: Meta): readonly string[] {
+  const busy = busyWords(machine, otherLoad);
+  return busy === undefined ? [] : [`**Not to be quoted:** ${busy}.`];
+}
+
+/** The README's table of operations per second. */
+export function headlinesOf(comparison: Comparison): string {
+  const shown = narrowedTo(headlineSystems, comparison);
+  const unit = `operations a second on ${shown.meta.machine.cores} cores`;
+  return [headlineTable(shown, unit, emphasized), ...busyWarnings(shown.meta)].join('\n\n');
+}
+
+/** The versions, the machine, and the tables of throughput and latency for docs/performance.md. */
+export function summaryOf(comparison: Comparison): string {
+  const shown = narrowedTo(summarySystems, comparison);
+  const { machine, systems, repeats, seconds, shards } = shown.meta;
+  // A title begins with the name of its product.
+  const versions = new Set(systems.map(({ title, version }) => `${title.split(/[ ,]/)[0]} ${version}`));
   return [
-    markdownTable([`operations a second on ${meta.machine.cores} cores`, ...heads], rows),
-    ...(busy === undefined ? [] : [`**Not to be quoted:** ${busy}.`]),
+    `- Versions: ${[...versions].join(', ')}.
+- Machine: ${describeMachine(machine)}.
+- Each figure is ${repeats === 1 ? 'from one run' : `the median of ${repeats} repeats`} of ${seconds} s. Ringraft has ${shards} shards.`,
+    headlineTable(shown, 'operations a second', emphasized),
+    headlineTable(
+      shown,
+      'latency in ms, median (p99)',
+      (_, { p50Ms, p99Ms }) => `${shownMs(p50Ms)} (${shownMs(p99Ms)})`,
+    ),
+    ...busyWarnings(shown.meta),
   ].join('\n\n');
 }

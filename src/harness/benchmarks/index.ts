@@ -1,7 +1,7 @@
 export { catalogue, chosenWorkloads } from './catalogue.js';
 export { drawChart } from './charts.js';
 export { sourcesOfRelease } from './debian-sources.js';
-export { figuresOf, headlinesOf, withFigures } from './docs-page.js';
+export { figuresOf, headlinesOf, summaryOf, withFigures } from './docs-page.js';
 export { GrpcConnection } from './etcd/grpc-connection.js';
 export * as etcdMessages from './etcd/messages.js';
 export { RequestHeaders } from './etcd/request-headers.js';

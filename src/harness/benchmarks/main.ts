@@ -9,7 +9,7 @@ import { connectNats } from '../../protocol/transport/index.js';
 import { colorsFor, exitCodes, json } from '../../tools/terminal/index.js';
 import { BarePeer } from './bare/peer.js';
 import { drawChart, type Figure } from './charts.js';
-import { figuresOf, headlinesOf, withFigures } from './docs-page.js';
+import { figuresOf, headlinesOf, summaryOf, withFigures } from './docs-page.js';
 import { EtcdPeer } from './etcd/peer.js';
 import { installPackage } from './install.js';
 import type { ConnectBus } from './jetstream/client.js';
@@ -150,11 +150,12 @@ async function writeDocs(comparison: Comparison): Promise<void> {
   for (const figure of figures) {
     const svg = await drawChart(comparison, figure);
     if (svg === undefined) continue;
-    writeFileSync(join(docsDirectory, `benchmarks-${figure}.svg`), svg);
+    writeFileSync(join(docsDirectory, 'internals', `benchmarks-${figure}.svg`), svg);
     drawn.push(figure);
   }
   const texts = new Map([
-    [join(docsDirectory, 'performance.md'), figuresOf(comparison, drawn)],
+    [join(docsDirectory, 'internals', 'benchmarks.md'), figuresOf(comparison, drawn)],
+    [join(docsDirectory, 'performance.md'), summaryOf(comparison)],
     [readmePath, headlinesOf(comparison)],
   ]);
   for (const [path, text] of texts) {

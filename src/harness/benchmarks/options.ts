@@ -41,7 +41,7 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
 
   --quick                six workloads, once each; takes a few minutes
   --only a,b             workloads or families of them: put, get@256, put@64/4KiB, sizes, ycsb, ycsb-a, batch, shards,
-                         keys, matrix (every size with every number in flight), page (what docs/performance.md shows),
+                         keys, matrix (every size with every number in flight), page (a broad selection),
                          headlines (what the README shows), all
   --peers a,b            what to compare Ringraft's direct client with: plain (Ringraft by plain NATS requests), application
                          (its TypeScript client on a secured cluster), etcd, jetstream, jetstream-sync, ordered (an ordered
@@ -68,7 +68,7 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
                          Debian 13 once, where older ones are installed, and unpacked into .build
   --install              install with apt what is missing even then
   --list                 list all workloads and exit
-  --docs                 write tables and charts into docs/performance.md and the README
+  --docs                 write tables and charts into docs/internals/benchmarks.md, docs/performance.md and the README
   --from FILE            show what an earlier run printed with -o json, measure nothing
   -o json, --json        the result as one object on standard output
 

@@ -12,7 +12,7 @@ export type Part = {
 export const isWeaker = (name: string): boolean => name === 'jetstream' || name === 'bare';
 export const readsAnywhere = ({ family }: WorkloadResult): boolean => family === 'stale-get';
 
-const withOnly = (workload: WorkloadResult, isKept: (name: string) => boolean): WorkloadResult => ({
+export const withOnly = (workload: WorkloadResult, isKept: (name: string) => boolean): WorkloadResult => ({
   ...workload,
   results: Object.fromEntries(Object.entries(workload.results).filter(([name]) => isKept(name))),
 });

@@ -3,7 +3,7 @@
  *
  * By default, V8 lets a small heap grow to several times its live size before a full collection. Here it may grow by
  * half of the live size plus fixed headroom. The headroom is needed because buffers outside the heap count too: with a
- * small heap, every few thousand writes of 4 KiB would trigger a collection (docs/performance.md).
+ * small heap, every few thousand writes of 4 KiB would trigger a collection.
  */
 import { constants, type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';

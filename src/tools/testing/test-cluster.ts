@@ -19,7 +19,10 @@ export type TestBucket = BucketSettings & {
 };
 
 export type TestSecurity = {
-  /** The grants of each application, as for `kvctl init --app`: a bucket such as `orders`, or some of its keys, such as `carts.web.>`. */
+  /**
+   * The grants of each application, as for `kvctl init --app`: a bucket such as `orders`, or some of its keys, such as
+   * `carts.web.>`. A grant creates no bucket.
+   */
   readonly applications?: Readonly<Record<string, readonly string[]>>;
 };
 
@@ -56,7 +59,16 @@ export type TestCluster = {
   connect(options?: TestConnectOptions): Promise<Store>;
   /** The login of an application or, without a name, of the administrator, for code that connects by itself. */
   login(application?: string): TestLogin;
-  /** Heals all faults, and replaces all buckets by empty ones with the settings and indexes of the options. */
+  /**
+   * Heals all faults, and replaces all buckets by empty ones with the settings and indexes of the options. That removes
+   * keys, history, leases, locks and request ids. Unique indexes are enforced once it resolves.
+   *
+   * - Watches and local replicas end with NOT_FOUND, or get a `reset` event if they were between two requests.
+   * - Other work that a test leaves running, such as a wait for a lock, continues in the new buckets.
+   * - Revisions keep rising, except in ordered buckets. Split shards and cluster settings stay as they are.
+   * - An administrator's client that this cluster's `connect` did not create learns of the reset with its next call.
+   *   Make one before you inject a fault, or its first write may fail with NOT_FOUND.
+   */
   reset(): Promise<void>;
   /** The node that leads the shard, by default the first one. Waits for an election. */
   leaderOf(shard?: TestShard): Promise<string>;

@@ -70,7 +70,7 @@ async function checkBundle(t: Test, shop: string, bundle: string): Promise<void>
 
 /** The documents' test cannot compile this example, since Vitest is not installed. Its calls of the store are checked here. */
 async function checkVitestExample(shop: string): Promise<void> {
-  const page = readFileSync(join(packageRoot(), 'docs', 'test-cluster.md'), 'utf8');
+  const page = readFileSync(join(packageRoot(), 'docs', 'recipes.md'), 'utf8');
   const [code] = /^\/\/ visits\.test\.ts$[^`]+/m.exec(page) ?? [];
   if (code === undefined) throw new Error('the page has no example for Vitest');
   writeFileSync(join(shop, 'test', 'visits.test.ts'), code);

@@ -1,5 +1,5 @@
 /**
- * Goal: the Vitest example of docs/test-cluster.md passes, also beside other test files, in processes and in threads. Method: the package
+ * Goal: the Vitest example of docs/recipes.md passes, also beside other test files, in processes and in threads. Method: the package
  * and Vitest are installed into an empty project. (tests/documents runs the page's example for node:test.)
  */
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { packageRoot } from '../../../src/base/index.js';
 import { install, npm, readJson, runCommand } from '../../support/installed.js';
 import { inDirectory } from '../../support/temporary-directory.js';
 
-const page = readFileSync(join(packageRoot(), 'docs', 'test-cluster.md'), 'utf8');
+const page = readFileSync(join(packageRoot(), 'docs', 'recipes.md'), 'utf8');
 const [, example = ''] = /^```typescript\n([\s\S]*?)^```$/m.exec(page) ?? [];
 
 const disposing = `import { existsSync } from 'node:fs';

@@ -71,13 +71,12 @@ test('a feature is supported from its level on', (t) => {
   }
 });
 
-test('docs/internals/data-format.md lists every level with its first commit and its features', (t) => {
+test('docs/internals/data-format.md lists every level with its features', (t) => {
   const rows = tableOf('Feature levels');
   t.deepEqual(
-    rows.map(([level, , names]) => [Number(level), names]),
+    rows.map(([level, names]) => [Number(level), names]),
     levels.map((level) => [level, broughtBy(level).join(', ')]),
   );
-  for (const [, commit = ''] of rows) t.regex(commit, /^[0-9a-f]{7}$/);
 });
 
 test('docs/internals/data-format.md lists the releases that the upgrade tests run', (t) => {

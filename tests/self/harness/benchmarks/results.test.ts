@@ -11,6 +11,7 @@ import {
   figuresOf,
   headlinesOf,
   ResultBook,
+  summaryOf,
   tablesOf,
   withFigures,
 } from '../../../../src/harness/benchmarks/index.js';
@@ -217,9 +218,25 @@ test('the README marks the weaker system, and shows the fastest of the others in
   t.notRegex(text, /stale/);
 });
 
+test('the performance page names versions and machine, and has throughput and latency', (t) => {
+  const text = summaryOf(comparisonOfAll());
+  t.regex(text, /Versions: ringraft 1\.2\.3, etcd 1\.2\.3.*\n- Machine: .*2 cores/);
+  t.regex(text, /\| put, one at a time \| 1,000 \| \*\*2,000\*\* \| 500 \| 9,000 \|/);
+  t.regex(text, /\| put, one at a time \| 1\.00 \(4\.00\) \|/);
+});
+
+test('a faster system without a column leaves the bold to one that is shown', (t) => {
+  const book = new ResultBook();
+  book.add('put@1', 'ringraft', repeat(1000), undefined);
+  book.add('put@1', 'etcd', repeat(500), undefined);
+  book.add('put@1', 'before', repeat(2000), undefined);
+  const all = book.comparison(comparisonOfAll().meta, chosenWorkloads(['put@1'], false));
+  for (const text of [headlinesOf(all), summaryOf(all)]) t.regex(text, /\| \*\*1,000\*\* \| 500 \|$/m);
+});
+
 test('results from a busy machine carry a warning in every output', (t) => {
   const busy = comparisonOfAll(5);
-  for (const text of [tablesOf(busy, colorsFor({}, {})), figuresOf(busy, []), headlinesOf(busy)]) {
+  for (const text of [tablesOf(busy, colorsFor({}, {})), figuresOf(busy, []), headlinesOf(busy), summaryOf(busy)]) {
     t.regex(text, /other work \(a load of 5 /);
   }
   t.notRegex(headlinesOf(comparisonOfAll(0.3)), /other work/);

@@ -21,6 +21,7 @@ export { abortedError } from './calls/aborts.js';
 export { Call, type Cancellable, type KeyAccess, type Turn } from './calls/call.js';
 export { Fifo } from './calls/fifo.js';
 export { LinkEstimate, minWindowBytes } from './calls/link-estimate.js';
+export type { CurrentGet, Overlap } from './calls/overlapping-gets.js';
 export { CallScheduler } from './calls/scheduler.js';
 export { type Capture, captureBytes, copyIfBytes } from './capture.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';

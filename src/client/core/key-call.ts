@@ -1,6 +1,7 @@
 /** A single-key call with checked options and captured arguments. */
 import { ConsistencyLevel, OperationKind, type OperationResult } from '../../protocol/wire/index.js';
 import { Call, type KeyAccess } from './calls/call.js';
+import type { CurrentGet, Overlap } from './calls/overlapping-gets.js';
 import type { Method } from './methods.js';
 import type { ReadOptions, WriteOptions } from './types.js';
 
@@ -15,8 +16,12 @@ export const unordered = Symbol('unordered');
 /** Receives the result or the error. `index` is the call's position in its bulk group. */
 export type Settle<Value> = (value: Value, index: number) => void;
 
+const isWeak = ({ servedLevel, merged }: OperationResult): boolean =>
+  merged.length > 0 || servedLevel === ConsistencyLevel.One || servedLevel === ConsistencyLevel.Quorum;
+
 export class KeyCall extends Call {
   index = 0;
+  overlap: Overlap<OperationResult> | undefined = undefined;
 
   constructor(
     readonly method: Method<unknown>,
@@ -58,8 +63,24 @@ export class KeyCall extends Call {
     return new UnorderedRead(this);
   }
 
-  /** Does nothing if the call is settled. */
+  override get asCurrentGet(): CurrentGet<OperationResult> | undefined {
+    const { revision, readQuorum, consistency } = this.options;
+    const isCurrent = revision == null && readQuorum == null && (consistency ?? 'linearizable') === 'linearizable';
+    return isCurrent && this.method.kind === OperationKind.Get ? this : undefined;
+  }
+
+  /** Does nothing if the call is settled. A get outside a batch may be dispatched again instead of being settled. */
   succeed(result: OperationResult): void {
+    const { overlap } = this;
+    if (overlap === undefined || this.isSettled || result.maybeStale || isWeak(result)) this.deliver(result);
+    else if (!overlap.gets.onResult(this, result, result.found ? result.revision : 0)) this.owner?.resend(this);
+  }
+
+  copyOf(result: OperationResult): OperationResult {
+    return { ...result, value: Buffer.from(result.value) };
+  }
+
+  deliver(result: OperationResult): void {
     if (this.isSettled) return;
     try {
       this.onResult(this.method.convert(result) as never, this.index);
@@ -90,8 +111,7 @@ class UnorderedRead extends KeyCall {
   override succeed(result: OperationResult): void {
     if (this.isSettled) return;
     this.settle(undefined);
-    const { servedLevel, merged } = result;
-    if (merged.length === 0 && servedLevel !== ConsistencyLevel.One && servedLevel !== ConsistencyLevel.Quorum) return;
+    if (!isWeak(result)) return;
     this.read.attempt?.cancel();
     this.read.succeed({ ...result, maybeStale: true });
   }

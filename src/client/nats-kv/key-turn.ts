@@ -24,7 +24,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { BucketBinding } from './bucket-binding.js';
 import { errorOf, isMissingKey, isPublishDenied } from './errors.js';
-import type { KvCall } from './kv-call.js';
+import { copyOf, type KvCall } from './kv-call.js';
 import {
   type Answer,
   type BucketKind,
@@ -46,9 +46,6 @@ const negligibleWaitMs = 100;
 const minExpiryIntervalMs = 5;
 
 const hasOption = ({ request }: KvCall, header: string): boolean => request.options[header] !== undefined;
-
-const copyOf = (response: Answer | null): Answer | null =>
-  response && { ...response, data: new Uint8Array(response.data) };
 
 export class KeyTurn {
   private readonly bucket: BucketBinding;

@@ -1,7 +1,7 @@
 /** A get, put or delete of one key, with its captured arguments. */
 import { type Happened, isRingraftError, messageOf, RingraftError } from '../../base/index.js';
-import { answerHeaders } from '../../protocol/wire/index.js';
-import { Call, type KeyAccess } from '../core/index.js';
+import { answerHeaders, requestHeaders } from '../../protocol/wire/index.js';
+import { Call, type CurrentGet, type KeyAccess, type Overlap } from '../core/index.js';
 import type { BucketBinding } from './bucket-binding.js';
 import { JetStreamApiError } from './errors.js';
 import { type Answer, type ApiRequest, timeoutFactor, usualTimeoutMs } from './requester.js';
@@ -18,7 +18,17 @@ export type KeyRequest = {
   readonly timeoutMs: number | undefined;
 };
 
+export const copyOf = (response: Answer | null): Answer | null =>
+  response && { ...response, data: new Uint8Array(response.data) };
+
+function isWeak(response: Answer | null): boolean {
+  const level = response?.headers.get(answerHeaders.consistency);
+  return level === 'one' || level === 'quorum';
+}
+
 export class KvCall extends Call {
+  overlap: Overlap<Answer | null> | undefined = undefined;
+  readonly copyOf = copyOf;
   private readonly keyAccess: KeyAccess;
   /** What to report if the call ends without a node's response. */
   happened: Happened = 'no';
@@ -56,14 +66,22 @@ export class KvCall extends Call {
 
   override unorderedCopy(): Call {
     const onResult = (response: Answer | null): void => {
-      const level = response?.headers.get(answerHeaders.consistency);
-      if (level === 'one' || level === 'quorum') this.succeed(response);
+      if (isWeak(response)) this.succeed(response);
     };
     return new UnorderedRead(this.bucket, this.request, onResult, () => {});
   }
 
-  /** Does nothing if the call is settled. */
+  override get asCurrentGet(): CurrentGet<Answer | null> | undefined {
+    return this.isWrite || this.request.options[requestHeaders.atRevision] !== undefined ? undefined : this;
+  }
+
+  /** Does nothing if the call is settled. A get outside a batch may stay unsettled, so that its turn sends it again. */
   succeed(response: Answer | null): void {
+    if (this.overlap === undefined || this.isSettled || isWeak(response)) this.deliver(response);
+    else this.overlap.gets.onResult(this, response, Number(response?.headers.get(answerHeaders.revision) ?? 0));
+  }
+
+  deliver(response: Answer | null): void {
     if (this.isSettled) return;
     this.settle(undefined);
     this.onResult(response);

@@ -1,13 +1,15 @@
 /** The keys on which a write was given up while it could still take effect. The next write of such a key needs a fence. */
 import { mapKey, warnOnce } from '../../../base/index.js';
-import { accessesOf, type Call } from './call.js';
+import { accessesOf, type Call, type KeyAccess } from './call.js';
 
 export const maxAbandonedKeys = 100_000;
+
+const nameOf = ({ bucket, key }: KeyAccess): string => `${bucket} ${mapKey(key)}`;
 
 const writtenKeys = (call: Call): string[] =>
   accessesOf(call)
     .filter(({ isWrite }) => isWrite)
-    .map(({ bucket, key }) => `${bucket} ${mapKey(key)}`);
+    .map(nameOf);
 
 export class AbandonedWrites {
   /** The highest abandoned sequence of each key, oldest first. */
@@ -23,6 +25,10 @@ export class AbandonedWrites {
     if (sequences.size <= maxAbandonedKeys) return;
     warnOnce(`writes of over ${maxAbandonedKeys} keys have an unknown outcome; the oldest are no longer fenced`);
     for (const key of [...sequences.keys()].slice(0, maxAbandonedKeys / 10)) sequences.delete(key);
+  }
+
+  has(access: KeyAccess): boolean {
+    return this.sequences.size > 0 && this.sequences.has(nameOf(access));
   }
 
   precedes(call: Call): boolean {

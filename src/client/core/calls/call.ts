@@ -3,6 +3,7 @@
  * that the scheduler and the transport share.
  */
 import type { Happened } from '../../../base/index.js';
+import type { CurrentGet } from './overlapping-gets.js';
 
 export const CallState = {
   /** Waits for earlier calls on its keys. */
@@ -26,6 +27,8 @@ export type Cancellable = {
 export type CallOwner = {
   onSettled(call: Call, error: Error | undefined): void;
   release(call: Call): void;
+  /** Dispatches a read again, which keeps its turn, its slot and its deadline. */
+  resend(read: Call): void;
   hasSuccessor(call: Call): boolean;
 };
 
@@ -84,6 +87,11 @@ export abstract class Call {
 
   /** For such a read: a call without an order, which settles this one if it is served at such a level. */
   unorderedCopy(): Call | undefined {
+    return undefined;
+  }
+
+  /** The call itself, if it is a get of the current value that may be served as linearizable. */
+  get asCurrentGet(): CurrentGet<unknown> | undefined {
     return undefined;
   }
 

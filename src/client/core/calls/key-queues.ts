@@ -2,13 +2,16 @@
  * Gives the calls on each key their turns, in the order in which they were made.
  *
  * Invariants:
- * 1. On each key, either any number of reads have their turn, or one call or batch that writes.
+ * 1. On each key, either any number of reads have their turn, or one call or batch that writes. While an abandoned
+ *    write can still land between two reads, a multi-key call has the key to itself even if it only reads it.
  * 2. A call joins the queues of all its keys at once. So all queues agree on the order, and there is no deadlock.
  * 3. A key has a queue only while it has a call.
  */
+import type { AbandonedWrites } from './abandoned-writes.js';
 import { type Call, CallState, isList, isReady, type KeyAccess, type Turn } from './call.js';
 import { Fifo } from './fifo.js';
 import { KeyTable } from './key-table.js';
+import { type CurrentGet, OverlappingGets } from './overlapping-gets.js';
 
 export const maxBatchCalls = 1000;
 const maxBatchBytes = 256 * 1024;
@@ -25,6 +28,8 @@ class KeyQueue {
   bulkTurns: Turn[] | undefined = undefined;
   /** A call that is not part of a bulk group has had to wait. */
   isAwaited = false;
+  /** The get that the next one to have its turn would overlap with. */
+  private lastGet: CurrentGet<unknown> | undefined = undefined;
 
   constructor(
     readonly bucket: string,
@@ -42,8 +47,13 @@ class KeyQueue {
     return this.active === 0 || (!isWrite && this.exclusive === undefined);
   }
 
-  activate(exclusive: Turn | undefined): void {
+  activate(call: Call, isWrite: boolean, exclusive: Turn | undefined): void {
+    if (this.active === 0 || isWrite) this.lastGet = undefined;
     if (this.active++ === 0 || exclusive !== undefined) this.exclusive = exclusive;
+    const get = isWrite ? undefined : call.asCurrentGet;
+    if (get === undefined) return;
+    if (this.lastGet !== undefined) OverlappingGets.link(this.lastGet, get, exclusive !== undefined);
+    this.lastGet = get;
   }
 }
 
@@ -62,6 +72,7 @@ export class KeyQueues {
   /** `onTurn` is called a second time, with `isAwaited`, if a single call starts to wait for a bulk call's turn. */
   constructor(
     seed: number,
+    private readonly abandoned: Pick<AbandonedWrites, 'has'>,
     private readonly onTurn: (turn: Turn, isAwaited: boolean) => void,
   ) {
     this.table = new KeyTable(seed);
@@ -164,7 +175,7 @@ export class KeyQueues {
     }
     for (const call of calls) {
       call.state = CallState.Ready;
-      queue.activate(calls);
+      queue.activate(call, (call.access as KeyAccess).isWrite, calls);
     }
     this.announce(queue, calls, head);
     return true;
@@ -185,7 +196,7 @@ export class KeyQueues {
 
   private startAlone(queue: KeyQueue, call: Call, isWrite: boolean): void {
     call.state = CallState.Ready;
-    queue.activate(isWrite ? call : undefined);
+    queue.activate(call, isWrite, isWrite ? call : undefined);
     this.announce(queue, call, call);
   }
 
@@ -216,9 +227,10 @@ export class KeyQueues {
   /** Gives a multi-key call its turn, if it is next on all its keys. */
   private activateOnAll(call: Call, turn: Turn): boolean {
     const queues = queuesOf(call);
-    const isWrite = (at: number): boolean => ((call.access as readonly KeyAccess[])[at] as KeyAccess).isWrite;
+    const accessAt = (at: number): KeyAccess => (call.access as readonly KeyAccess[])[at] as KeyAccess;
+    const isExclusive = (at: number): boolean => accessAt(at).isWrite || this.abandoned.has(accessAt(at));
     const isNext = (queue: KeyQueue, at: number): boolean =>
-      queue.head === call && (queue.permits(isWrite(at)) || queue.exclusive === turn);
+      queue.head === call && (queue.permits(isExclusive(at)) || queue.exclusive === turn);
     const from = this.blockedAt.get(call) ?? 0;
     for (let checked = 0; checked < queues.length; checked++) {
       const at = (from + checked) % queues.length;
@@ -229,7 +241,7 @@ export class KeyQueues {
     call.state = CallState.Ready;
     for (const [at, queue] of queues.entries()) {
       queue.waiting?.shift();
-      queue.activate(isWrite(at) ? turn : undefined);
+      queue.activate(call, accessAt(at).isWrite, isExclusive(at) ? turn : undefined);
       if (queue.head !== undefined) this.changed.push(queue);
     }
     return true;

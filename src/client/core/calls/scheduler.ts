@@ -57,7 +57,7 @@ export class CallScheduler implements CallOwner {
   constructor(private readonly deps: SchedulerDeps) {
     const { random } = deps;
     this.writer = deps.writer ?? 2 ** 32 * randomBetween(random, 1, 2 ** 16 - 1) + random.nextU32();
-    this.keys = new KeyQueues(this.writer % 2 ** 30, (turn, isAwaited) => this.onTurn(turn, isAwaited));
+    this.keys = new KeyQueues(this.writer % 2 ** 30, this.abandoned, (turn, isAwaited) => this.onTurn(turn, isAwaited));
     this.admission = new Admission(deps, () => this.run());
   }
 
@@ -115,6 +115,15 @@ export class CallScheduler implements CallOwner {
 
   release(call: Call): void {
     this.keys.remove(call);
+    this.run();
+  }
+
+  resend(read: Call): void {
+    const { isBusy } = this;
+    read.attempt = undefined;
+    this.isBusy = true;
+    this.deps.dispatch(read);
+    this.isBusy = isBusy;
     this.run();
   }
 

@@ -1,0 +1,78 @@
+/**
+ * Keeps a later get of a key from returning an older value than an earlier one. Gets without a write between them are in
+ * flight together, and a retry or a second node can serve them in any order.
+ *
+ * Invariants:
+ * 1. A result also settles the earlier gets that are still pending. They were called before it was read.
+ * 2. A get is sent again if its result may be older than one that was returned while it was in flight.
+ * 3. The gets of a batch all return the first result, because a write may follow before they could be sent again.
+ */
+import { Fifo } from './fifo.js';
+
+/** A get of a key's current value. */
+export type CurrentGet<Result> = {
+  readonly isSettled: boolean;
+  /** Each caller gets a value of its own, which it may modify. */
+  copyOf(result: Result): Result;
+  /** Does nothing if the get is settled. */
+  deliver(result: Result): void;
+  readonly attempt: { cancel(): unknown } | undefined;
+  overlap: Overlap<Result> | undefined;
+};
+
+export type Overlap<Result> = {
+  readonly gets: OverlappingGets<Result>;
+  /** The number of results that had been returned when the get was last sent, or before. */
+  returned: number;
+};
+
+export class OverlappingGets<Result> {
+  /** In the order of the calls. May include settled gets. */
+  private readonly pending = new Fifo<CurrentGet<Result>>();
+  private returned = 0;
+  private lastRevision = 0;
+  private firstResult: Result | undefined = undefined;
+
+  private constructor(private readonly isInBatch: boolean) {}
+
+  /** Notes that `next` has its turn, and that no write was called between `previous` and it. */
+  static link<Result>(previous: CurrentGet<Result>, next: CurrentGet<Result>, isInBatch: boolean): void {
+    const gets = previous.overlap?.gets ?? new OverlappingGets<Result>(isInBatch).add(previous);
+    gets.add(next);
+  }
+
+  /**
+   * Takes the linearizable result of a pending get, with revision 0 for a missing key. Returns false if the get must be
+   * sent again.
+   */
+  onResult(get: CurrentGet<Result>, result: Result, revision: number): boolean {
+    if (this.isInBatch) {
+      if (this.firstResult === undefined) this.firstResult = get.copyOf(result);
+      get.deliver(get.copyOf(this.firstResult));
+      return true;
+    }
+    const { pending } = this;
+    const overlap = get.overlap as Overlap<Result>;
+    const isNotOlder = this.lastRevision === 0 ? revision === 0 : revision >= this.lastRevision;
+    if (!isNotOlder && overlap.returned < this.returned) {
+      overlap.returned = this.returned;
+      return false;
+    }
+    this.returned++;
+    this.lastRevision = revision;
+    for (let earlier = pending.shift(); earlier !== undefined && earlier !== get; earlier = pending.shift()) {
+      if (earlier.isSettled) continue;
+      earlier.attempt?.cancel();
+      earlier.deliver(get.copyOf(result));
+    }
+    get.deliver(result);
+    return true;
+  }
+
+  private add(get: CurrentGet<Result>): this {
+    while (this.pending.peek()?.isSettled) this.pending.shift();
+    this.pending.push(get);
+    get.overlap = { gets: this, returned: this.returned };
+    return this;
+  }
+}

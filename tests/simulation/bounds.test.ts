@@ -1,4 +1,4 @@
-/** Goal: a bucket with a quota behaves as docs/caches.md says. Method: simulated scenarios with one shard. */
+/** Goal: a bucket with a quota behaves as docs/buckets.md says. Method: simulated scenarios with one shard. */
 import test from '#ava';
 import { isRingraftError, shardId } from '../../src/base/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';

@@ -1,4 +1,4 @@
-/** Bucket quotas in bytes, and the eviction policies that enforce them (docs/caches.md). */
+/** Bucket quotas in bytes, and the eviction policies that enforce them (docs/buckets.md). */
 import type { BucketId } from '../../base/index.js';
 import type { Command } from './operations.js';
 

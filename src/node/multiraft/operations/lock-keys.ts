@@ -1,4 +1,4 @@
-/** The key names of locks, elections and semaphores (docs/locks.md, "Keys"). Each key is also the name of its lease. */
+/** The key names of locks, elections and semaphores (docs/internals/transactions.md). Each also names its lease. */
 const queueEntry = /^(.*\/(?:lock|election|semaphore)\/)[^/]+$/s;
 const clientQueueEntry = /\/(?:lock|election|semaphore)\/(q?[0-9a-f]{16})$/;
 

@@ -1,5 +1,5 @@
 /**
- * Enforces bucket quotas (docs/caches.md). Every replica counts the bytes it holds of each such bucket, so that a new
+ * Enforces bucket quotas (docs/buckets.md). Every replica counts the bytes it holds of each such bucket, so that a new
  * leader knows the usage. The leader decides whether each write fits, and evicts keys through the log. Nothing runs
  * here if no bucket has a quota.
  */

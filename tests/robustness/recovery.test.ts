@@ -1,6 +1,6 @@
 /**
  * Goal: with three of five nodes lost, a forced recovery keeps all that the survivors had, and the lost nodes cannot come back with their data.
- * Method: the lost nodes are those of one shard. The expected keys follow from their ring positions. docs/disasters.md has two of three.
+ * Method: the lost nodes are those of one shard. The expected keys follow from their ring positions. docs/backup.md has two of three.
  */
 import { rmSync } from 'node:fs';
 import t from '#tap';

@@ -3,7 +3,7 @@
  * duplicate and reorder messages, in each direction separately.
  *
  * The servers notice a cut link only after a while. Until then messages vanish. Afterwards the sender gets "no
- * responders", although the subscriber may be alive on the other side (docs/guarantees.md, "Faults").
+ * responders", although the subscriber may be alive on the other side (docs/internals/consistency.md).
  *
  * Queue groups work as in nats-server (tests/conformance/queue-groups.test.ts). Other servers learn of a subscription
  * and of its end late, but before any later message from its server. A server passes on a message whose member has left.

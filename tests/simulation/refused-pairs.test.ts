@@ -1,4 +1,4 @@
-/** Goal: the manual's table of refused pairs of features is true. Method: each pair that one cluster can show is tried, and compared with its row. */
+/** Goal: the table of refused pairs in docs/internals/limits.md is true. Method: each pair that one cluster can show is tried, and compared with its row. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
@@ -22,8 +22,8 @@ const testedElsewhere = [
 ];
 
 function rowsOfManual(): Record<string, string> {
-  const page = readFileSync(join(packageRoot(), 'docs/guarantees.md'), 'utf8');
-  const [section = ''] = /## Features that are refused together.*?\n## /s.exec(page) ?? [];
+  const page = readFileSync(join(packageRoot(), 'docs/internals/limits.md'), 'utf8');
+  const [section = ''] = /## Features that are refused together.*?(?:\n## |$)/s.exec(page) ?? [];
   const rows = [...section.matchAll(/^\| (.+?) \| (.+?) \| `(\w+)` \|/gm)];
   const pairs = rows.map(([, one, other, code]) => [`${one} + ${other}`, code as string] as const);
   return Object.fromEntries(pairs.filter(([pair]) => !testedElsewhere.includes(pair)));

@@ -59,7 +59,7 @@ export async function clientDoor(url: string, build: Build): Promise<Door> {
   };
 }
 
-/** Statuses that mean "retry" (docs/errors.md). */
+/** Statuses that mean "retry" (docs/guarantees.md). */
 const passingStatuses = ['429', '503', '504'];
 
 /**

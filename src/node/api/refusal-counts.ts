@@ -1,4 +1,4 @@
-/** Counts the error responses that tell a client that it has exceeded a limit (docs/limits.md). */
+/** Counts the error responses that tell a client that it has exceeded a limit (docs/guarantees.md). */
 import type { ErrorCode } from '../../base/index.js';
 
 export class RefusalCounts {

@@ -6,7 +6,7 @@
  * 2. A stray that has withdrawn sends nothing to a client, and its disk does not change.
  * 3. When the new cluster is gone, the old one continues with every entry that it had committed.
  *
- * Until it withdraws, a stray does respond to clients, and one of release 0.3 never withdraws (docs/disasters.md).
+ * Until it withdraws, a stray does respond to clients, and one of release 0.3 never withdraws (docs/internals/recovery.md).
  * Applications therefore have no route to such machines. The new nodes always have one, and so has kvctl unless the
  * strays may have a majority.
  */

@@ -2,7 +2,7 @@
  * Checks two keys that are always written together and were read atomically: both must be from the same transaction.
  *
  * The exception is a transaction that a forced recovery has applied in part, because one of its shards lost the end of
- * its log (docs/disasters.md). Its keys differ until they are written again, also in backups taken meanwhile.
+ * its log (docs/internals/recovery.md). Its keys differ until they are written again, also in backups taken meanwhile.
  */
 import { fieldOf } from './run.js';
 import type { ForcedRecovery } from './truth.js';

@@ -1,4 +1,4 @@
-/** The rows of docs/limits.md. */
+/** The rows of the tables of limits in docs/guarantees.md and docs/internals/limits.md. */
 import { readFileSync } from 'node:fs';
 
 export type LimitRow = {
@@ -12,8 +12,10 @@ export type LimitRow = {
 };
 
 export function limitRows(): readonly LimitRow[] {
-  return readFileSync('docs/limits.md', 'utf8')
-    .split('\n')
+  return ['docs/guarantees.md', 'docs/internals/limits.md']
+    .flatMap((page) => readFileSync(page, 'utf8').split('\n\n'))
+    .filter((block) => block.startsWith('| limit |'))
+    .flatMap((table) => table.split('\n'))
     .filter((line) => line.startsWith('| ') && !line.startsWith('| limit |'))
     .map((line) => {
       const [name = '', value = '', beyond = '', metrics = ''] = line

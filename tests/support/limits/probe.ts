@@ -10,7 +10,7 @@ import type { LimitRow } from './page.js';
 export type RealCase = { readonly bucket?: RequestedBucketSettings; readonly run: (probe: Probe) => Promise<void> };
 /** Names the test that exceeds the limit, for limits that would take too long to reach on a real node. */
 export type OtherTest = { readonly file: string; readonly title: string };
-/** By the first cell of the row in docs/limits.md. */
+/** By the first cell of the limit's row. */
 export type LimitCases = Readonly<Record<string, RealCase | OtherTest>>;
 
 export const times = <T>(length: number, make: (at: number) => T): T[] => Array.from({ length }, (_, at) => make(at));

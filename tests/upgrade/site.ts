@@ -1,4 +1,4 @@
-/** A cluster that an operator takes from a release to this build and back, by the advice of docs/upgrading.md. */
+/** A cluster that an operator takes from a release to this build and back, by the advice of docs/operations.md. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
@@ -17,13 +17,13 @@ import { foundingBuckets } from './stored-data.js';
 export type Hold = { readonly level: number } & ({ readonly variable: string } | { readonly command: string });
 
 export function adviceFor({ version }: Release): { readonly hold: Hold; readonly finish: string } {
-  const page = readFileSync(join(packageRoot(), 'docs', 'upgrading.md'), 'utf8');
+  const page = readFileSync(join(packageRoot(), 'docs', 'operations.md'), 'utf8');
   const row = page.split('\n').find((line) => line.startsWith(`| ${version} |`)) ?? '';
   const [, , before = '', finish = ''] = row.split('|').map((cell) => cell.trim());
   const [, variable, command, level] = /^(?:set `(\w+)=|run `kvctl (.+=))(\d+)`/.exec(before) ?? [];
   if (variable !== undefined) return { hold: { variable, level: Number(level) }, finish };
   if (command !== undefined) return { hold: { command, level: Number(level) }, finish };
-  throw new Error(`docs/upgrading.md does not say how to keep the way back to ${version} open`);
+  throw new Error(`docs/operations.md does not say how to keep the way back to ${version} open`);
 }
 
 /** A delete removes only the values that its node has seen, and a put that was sent twice has left one on two nodes. */

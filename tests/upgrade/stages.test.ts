@@ -2,7 +2,7 @@
  * Goals:
  * 1. Programs of a release get from an upgraded cluster what they got before: exit codes, fields, headers, metrics, errors.
  *    Today's programs get the same from the nodes of the last release.
- * 2. The advice of docs/upgrading.md keeps a downgrade to each release possible, and one feature level more prevents it.
+ * 2. The advice of docs/operations.md keeps a downgrade to each release possible, and one feature level more prevents it.
  * 3. The level rises only once no node of the release is left. From then on such a node is refused before it can do harm.
  * Method: one cluster of each release goes to today's build, back, and forward again, and is written to at every stage. The
  * steps are read from the page. The same operations are recorded at the beginning and at the end.

@@ -2,6 +2,8 @@
 # Replaces the outdated pods of the StatefulSet kvd, one at a time. Arguments go to kubectl: sh rollout.sh --namespace shop
 #
 # Pods are evicted, not deleted, so the API server checks the disruption budget even if a `kubectl drain` runs at the same time.
+# A pod that is down is replaced first. A ready pod is evicted only while Kubernetes and `kvctl node ready` find all nodes ready.
+# The caller must be allowed to read the StatefulSet and its pods, and to create pods/exec and pods/eviction.
 # The script keeps no state: it may be interrupted and run again. It exits with 1 after ROLLOUT_TIMEOUT seconds without progress.
 set -eu
 

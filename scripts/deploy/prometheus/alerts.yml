@@ -1,4 +1,4 @@
-# Prometheus alert rules (`rule_files`) for the metrics of `kvctl exporter`. docs/metrics.md says what to do about each alert.
+# Prometheus alert rules (`rule_files`) for the metrics of `kvctl exporter`. docs/operations.md#alerts says what to do about each alert.
 groups:
   - name: ringraft
     rules:

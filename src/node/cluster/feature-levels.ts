@@ -1,5 +1,5 @@
 /**
- * Raises the feature level at the end of a rolling upgrade (docs/upgrading.md). The manager asks every node in the map
+ * Raises the feature level at the end of a rolling upgrade (docs/operations.md#upgrading). The manager asks every node in the map
  * which level it supports, then has all of them mark their data directories for the new level, and only then sets it in
  * the map. An instance lives for one term of the manager, and the next manager starts over.
  *

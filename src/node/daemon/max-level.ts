@@ -1,7 +1,7 @@
 /**
  * An operator's limit on a node's feature level. It keeps a rollback possible during a rolling upgrade from release
  * 0.1. The cluster setting `level` cannot be set in time for that, because nodes of that release do not know it
- * (docs/upgrading.md).
+ * (docs/operations.md#upgrading).
  */
 import { maxLevelVariable, newestFeatureLevel, RingraftError } from '../../base/index.js';
 

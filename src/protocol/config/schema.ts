@@ -1,4 +1,4 @@
-/** The shape of cluster.config.json, with defaults. docs/configuration.md and the JSON Schema follow it. */
+/** The shape of cluster.config.json, with defaults. The JSON Schema that is generated from it is the reference of all settings. */
 import * as z from 'zod';
 import {
   type BucketSetting,
@@ -32,31 +32,38 @@ const processesWanted = `a whole number from 1 to ${maxProcesses}, or "cores"`;
 
 const nats = z
   .strictObject({
-    servers: z.array(z.string().min(1)).min(1).default(['nats://127.0.0.1:4222']).describe('URLs of the NATS servers'),
-    user: z.string().optional(),
-    password: z.string().optional(),
-    token: z.string().optional(),
+    servers: z
+      .array(z.string().min(1))
+      .min(1)
+      .default(['nats://127.0.0.1:4222'])
+      .describe(
+        'URLs of the NATS servers. The other settings override a login in a URL. The addresses of a host name are tried in random order. ws:// and wss:// are read as nats:// and tls://',
+      ),
+    user: z.string().optional().describe('User name'),
+    password: z.string().optional().describe('Password of the user'),
+    token: z.string().optional().describe('Authentication token, instead of a user'),
     credentialsFile: z.string().optional().describe('NATS credentials file'),
     nkeySeedFile: z.string().optional().describe('File with the seed of an nkey user'),
     inboxPrefix: z
       .string()
       .regex(/^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$/, 'tokens of letters, digits, - and _, with dots between them')
       .optional()
-      .describe('Prefix of reply subjects'),
+      .describe('Prefix of reply subjects; _INBOX if unset'),
     tls: z
       .strictObject({
-        caFile: z.string().optional(),
-        certFile: z.string().optional(),
-        keyFile: z.string().optional(),
+        caFile: z.string().optional().describe('Certificates of the trusted CAs'),
+        certFile: z.string().optional().describe('Client certificate'),
+        keyFile: z.string().optional().describe('Private key of the client certificate'),
         handshakeFirst: z.boolean().optional().describe('Begin with TLS, for servers with handshake_first'),
       })
-      .optional(),
+      .optional()
+      .describe('If present, even as an empty object, TLS is used'),
   })
   .prefault({})
   .describe('How to reach NATS');
 
 const node = z.strictObject({
-  id: token,
+  id: token.describe('Name of the node, as passed to `kvd --node`'),
   zone: token.default('default').describe('Replicas of a shard are spread over zones'),
   host: token.exactOptional().describe('The machine that the node shares with other nodes; unset if it has its own'),
   region: token.exactOptional().describe('The data centre that the zone is in; unset in a single-region cluster'),
@@ -90,19 +97,45 @@ const bucketSettings = Object.fromEntries(
 
 const bucket = z.strictObject({
   name: z.string().regex(bucketNamePattern, bucketNameWords).describe('A name that is valid in a NATS subject'),
-  id: z.int().min(1).max(65_535).describe('Part of every stored key: never change it'),
+  id: z
+    .int()
+    .min(1)
+    .max(65_535)
+    .describe('Part of every stored key: never change it. Unique indexes need 65535 to stay unused'),
   ...bucketSettings,
 });
 
 const raft = z
   .strictObject({
-    electionTimeoutMs: milliseconds.default(1000),
-    heartbeatIntervalMs: milliseconds.default(50),
-    voteHoldMs: milliseconds.default(150),
-    leaseMs: milliseconds.default(110),
-    maxAppendBytes: positive.max(900_000).default(262_144),
-    maxInflightAppends: positive.max(4096).default(64),
-    maxUncommittedBytes: positive.default(16_777_216),
+    electionTimeoutMs: milliseconds
+      .default(1000)
+      .describe(
+        'Time without a leader after which an election starts, drawn between this and twice this; fixed at bootstrap',
+      ),
+    heartbeatIntervalMs: milliseconds
+      .default(50)
+      .describe('Time between the heartbeats of a leader; fixed at bootstrap'),
+    voteHoldMs: milliseconds
+      .default(150)
+      .describe(
+        'Time after a message from the leader in which a replica grants no vote, and so the shortest failover; from two heartbeats to half of electionTimeoutMs; fixed at bootstrap',
+      ),
+    leaseMs: milliseconds
+      .default(110)
+      .describe(
+        'Length of the leader lease, shorter than voteHoldMs by the tolerated clock drift; fixed at bootstrap, because a lease is safe only if all nodes use the same times',
+      ),
+    maxAppendBytes: positive
+      .max(900_000)
+      .default(262_144)
+      .describe('Maximum size of the entries in one append message'),
+    maxInflightAppends: positive
+      .max(4096)
+      .default(64)
+      .describe('Maximum number of append messages in flight to one follower'),
+    maxUncommittedBytes: positive
+      .default(16_777_216)
+      .describe('Maximum size of the uncommitted entries of a shard; further writes get BUSY'),
     quiesceAfterMs: milliseconds
       .default(1000)
       .describe('Idle time after which a Raft group stops its heartbeats and timers'),
@@ -144,20 +177,22 @@ const management = z
 
 const limits = z
   .strictObject({
-    maxKeyBytes: positive.max(65_535).default(4096),
+    maxKeyBytes: positive.max(65_535).default(4096).describe('Maximum size of a key'),
     maxValueBytes: positive
       .max(maxLargeValueBytes)
       .exactOptional()
       .describe(
-        'Maximum size of a value; if unset, 1048576 where NATS has a max_payload of 2 MiB, and otherwise 524288',
+        'Maximum size of a value; if unset, 1048576 where NATS has a max_payload of 2 MiB, and otherwise 524288. Above 900000 it always needs that max_payload',
       ),
-    maxInflightOperations: positive.default(16_384),
+    maxInflightOperations: positive
+      .default(16_384)
+      .describe('Maximum number of operations in flight on a node; further ones get BUSY'),
   })
   .prefault({})
   .describe('Limits on the requests that a node accepts');
 
 const shape = z.strictObject({
-  $schema: z.string().optional(),
+  $schema: z.string().optional().describe('Used by editors only'),
   cluster: token.describe('Name of the cluster; part of its NATS subjects'),
   nats,
   remotes: z
@@ -167,7 +202,9 @@ const shape = z.strictObject({
   subjectPrefix: token.default('kv').describe('First token of the public subjects'),
   jetstreamDomain: token
     .exactOptional()
-    .describe('JetStream domain under which clients of JetStream key-value buckets reach this cluster'),
+    .describe(
+      'JetStream domain under which clients of JetStream key-value buckets reach this cluster; must differ from every domain of nats-server',
+    ),
   jetstreamDefault: z
     .boolean()
     .exactOptional()
@@ -183,7 +220,7 @@ const shape = z.strictObject({
     .describe('URLs of the leafnode ports of NATS, for standby subscriptions and for JetStream consumers'),
   shards: z.int().min(1).max(4096).default(16).describe('Number of shards at bootstrap; splits add more'),
   replication: z.literal([1, 3, 5]).default(3).describe('Replicas of every shard'),
-  nodes: z.array(node).min(1),
+  nodes: z.array(node).min(1).describe('The founding nodes; read only at bootstrap'),
   buckets: z
     .array(bucket)
     .min(1)
@@ -212,21 +249,37 @@ const shape = z.strictObject({
           'Size of the cache of keys and values, including writes not yet flushed to the engine; if unset, depends on the available memory',
         ),
     })
-    .prefault({}),
-  wal: z.strictObject({ segmentBytes: z.int().min(65_536).default(16_777_216) }).prefault({}),
+    .prefault({})
+    .describe('The storage engine'),
+  wal: z
+    .strictObject({
+      segmentBytes: z
+        .int()
+        .min(65_536)
+        .default(16_777_216)
+        .describe('Size of a log segment; space is reclaimed in whole segments, and up to four are kept for reuse'),
+    })
+    .prefault({})
+    .describe('The write-ahead log'),
   disk: z
     .strictObject({
       reserveBytes: count
         .optional()
         .describe(
-          'Free space below which writes are refused; if unset, depends on the file system size; 0 reserves space only for deletes',
+          'Free space below which writes are refused; if unset, a sixteenth of the file system, between 64 and 256 MiB but at most a quarter; 0 reserves space only for deletes',
         ),
     })
-    .prefault({}),
+    .prefault({})
+    .describe('The file system of the data directory'),
   management,
   limits,
   raft,
-  log: z.strictObject({ level: z.enum(['debug', 'info', 'warn', 'error']).default('info') }).prefault({}),
+  log: z
+    .strictObject({
+      level: z.enum(['debug', 'info', 'warn', 'error']).default('info').describe('Lowest severity that is logged'),
+    })
+    .prefault({})
+    .describe('The diagnostic log'),
 });
 
 type Shape = z.infer<typeof shape>;

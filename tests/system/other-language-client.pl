@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# A client of the public API written from docs/api.md alone: a TCP socket and NATS's text protocol, no library but
-# what perl-base has. Usage: other-language-client.pl HOST PORT. Prints one line a step, `name: what came back`.
+# A client of the public API written from docs/api.md and service.proto alone: a TCP socket and NATS's text protocol,
+# no library but what perl-base has.
+# Usage: other-language-client.pl HOST PORT. Prints one line a step, `name: what came back`.
 use strict;
 use warnings;
 use IO::Socket::INET;

@@ -1,6 +1,6 @@
 /**
- * Lineage on the wire (docs/api.md): the reasons for a watch reset, the header that requests resume tokens which name
- * their history, and the identities of clusters and buckets.
+ * Lineage on the wire (docs/internals/nats-api.md): the reasons for a watch reset, the header that requests resume
+ * tokens which name their history, and the identities of clusters and buckets.
  */
 
 /**

@@ -1,6 +1,6 @@
 /**
- * A batch of puts and deletes of one key in the raw form, for clients without protobuf (docs/api.md). The body is one line
- * of JSON, a list of `{ op, headers, bytes }`, followed by the values.
+ * A batch of puts and deletes of one key in the raw form, for clients without protobuf (docs/internals/nats-api.md).
+ * The body is one line of JSON, a list of `{ op, headers, bytes }`, followed by the values.
  */
 import { RingraftError } from '../../base/index.js';
 

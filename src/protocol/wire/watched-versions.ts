@@ -1,4 +1,7 @@
-/** Requests that see the versions of an ordered bucket as they are stored (docs/api.md, "Versions of an ordered bucket"). */
+/**
+ * Requests that see the versions of an ordered bucket as they are stored (docs/internals/nats-api.md, "Versions of an
+ * ordered bucket").
+ */
 import { Mark } from './versions.js';
 
 /** Other buckets and release 0.2 ignore the header. A response shows with its `sequence` that the header was honoured. */

@@ -69,10 +69,15 @@ function definitions(text: string): Map<string, string> {
 const describedIn = (page: string): Map<string, string> =>
   definitions([...page.matchAll(/```proto\n([\s\S]*?)```/g)].map(([, block]) => block).join('\n'));
 
-test('docs/api.md and docs/internals/protocol.md have the messages of the schema, field by field', (t) => {
-  const publicSchema = definitions(read('src', 'protocol', 'proto', 'service.proto'));
+test('docs/api.md links to the schema itself, which the package ships', (t) => {
+  const path = 'src/protocol/proto/service.proto';
+  t.true(api.includes(`](../${path})`));
+  t.is(describedIn(api).size, 0);
+  t.true((JSON.parse(read('package.json')) as { files: string[] }).files.includes(path));
+});
+
+test('docs/internals/protocol.md has the messages of the schema, field by field', (t) => {
   const schema = definitions(read('src', 'protocol', 'proto', 'kv.proto'));
-  t.deepEqual(Object.fromEntries(describedIn(api)), Object.fromEntries(publicSchema));
   const described = describedIn(protocol);
   const needed = [
     ...['Operation', 'OperationBatch', 'OperationResult', 'ResultBatch', 'ScanRequest', 'ScanPair', 'ScanPage'],

@@ -1,8 +1,8 @@
 /**
  * The feature gate, which is what makes a rolling upgrade possible. A cluster's feature level determines which records,
- * commands and messages its nodes may write: only those that every node can read (docs/internals/data-format.md). Old and new
- * versions can therefore run side by side, and the level rises only when all nodes support it. The cluster map holds
- * the level in force. Each log entry names the level whose rules apply to it.
+ * commands and messages its nodes may write: only those that every node can read (docs/internals/data-format.md). Old
+ * and new versions can therefore run side by side, and the level rises only when all nodes support it. The cluster map
+ * holds the level in force. Each log entry names the level whose rules apply to it.
  *
  * Invariants:
  * 1. Code asks `supports` for a feature by name. Only this file compares a level with the number of a feature.

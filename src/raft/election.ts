@@ -54,7 +54,8 @@ export class Election {
         lastTerm: log.lastTerm,
         leadershipTransfer: kind === 'transfer',
       };
-      // A candidate votes for itself, so its requests are sent only once that vote is durable (docs/internals/pitfalls.md 2).
+      // A candidate votes for itself, so its requests are sent only once that vote is durable
+      // (docs/internals/pitfalls.md 2).
       if (preVote) outbox.send(request);
       else outbox.sendAfterPersist(request);
     }

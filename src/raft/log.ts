@@ -232,8 +232,8 @@ export class RaftLog {
    * `persisted` advanced.
    *
    * (index, term) alone does not identify a state of the disk: the same entry may have been written, replaced and
-   * handed out again, with the replacement still to reach the disk in between (docs/internals/pitfalls.md 12). Writes are
-   * therefore matched in order, and a write does not count for entries that were replaced since.
+   * handed out again, with the replacement still to reach the disk in between (docs/internals/pitfalls.md 12). Writes
+   * are therefore matched in order, and a write does not count for entries that were replaced since.
    */
   writtenTo(index: number, term: number): boolean {
     let known = this.persisted;

@@ -138,7 +138,8 @@ export class Raft {
   step(message: Message, nowMs: number, leaderHeardMs?: number): void {
     const { replica } = this;
     replica.advanceClock(nowMs);
-    // Replica ids are never reused, so a message for another id was meant for an earlier replica (docs/internals/pitfalls.md 23).
+    // Replica ids are never reused, so a message for another id was meant for an earlier replica
+    // (docs/internals/pitfalls.md 23).
     if (message.to !== replica.id || !replica.audit.admits(message)) return;
     // Every message wakes a quiescent group except a heartbeat response, since the heartbeat that quiesces the group is
     // answered too.
@@ -378,7 +379,8 @@ export class Raft {
 
   /**
    * Reports that a batch and all earlier ones are durable. The arguments identify its last entry. Call it once for each
-   * batch that had entries, in order. Entries that were replaced since stay unconfirmed (docs/internals/pitfalls.md 12).
+   * batch that had entries, in order. Entries that were replaced since stay unconfirmed (docs/internals/pitfalls.md
+   * 12).
    */
   persisted(lastIndex: number, lastTerm: number): void {
     const { log, proposals, replication } = this.replica;

@@ -81,8 +81,8 @@ export class RaftReplica implements ReplicaView {
 
   /**
    * Advances to the host's time. If that clock jumps backwards, the real elapsed time is unknown, so the lease and the
-   * staleness bounds are discarded (docs/internals/pitfalls.md 29). The period in which votes are refused only gets longer, which
-   * is safe.
+   * staleness bounds are discarded (docs/internals/pitfalls.md 29). The period in which votes are refused only gets
+   * longer, which is safe.
    */
   advanceClock(hostNowMs: number): void {
     if (!this.clock.advance(hostNowMs)) return;

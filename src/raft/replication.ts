@@ -137,7 +137,8 @@ export class Replication {
     const { log, outbox } = this.replica;
     const { from, prevIndex, prevTerm, entries } = message;
     if (prevIndex < log.committed) {
-      // A stale or duplicate append. Committed entries need no check and must not be touched (docs/internals/pitfalls.md 11).
+      // A stale or duplicate append. Committed entries need no check and must not be touched
+      // (docs/internals/pitfalls.md 11).
       this.acknowledge(from, log.committed);
       return;
     }

@@ -1,4 +1,6 @@
-/** The parts of a direct client with which a node sends stamped writes (docs/internals/protocol.md, "Stamped writes"). */
+/**
+ * The parts of a direct client with which a node sends stamped writes (docs/internals/protocol.md, "Stamped writes").
+ */
 import { assert, type Clock, type Random } from '../../base/index.js';
 import type { BucketNames } from './bucket-names.js';
 import type { RoutingTable } from './routing-table.js';

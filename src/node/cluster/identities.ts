@@ -1,6 +1,6 @@
 /**
- * Gives the cluster and its buckets their random identities (docs/internals/architecture.md, "Lineage"). Only the manager
- * generates them, and they take effect with a change of the map, so all nodes agree on them. A cluster that was
+ * Gives the cluster and its buckets their random identities (docs/internals/architecture.md, "Lineage"). Only the
+ * manager generates them, and they take effect with a change of the map, so all nodes agree on them. A cluster that was
  * bootstrapped with an id keeps it (`founding-id.ts`).
  */
 import { type Random, randomId, supports } from '../../base/index.js';

@@ -1,6 +1,6 @@
 /**
- * Stores the cluster map as records of the system shard (docs/internals/data-format.md): one for the cluster, and one per node,
- * shard and change. Values are JSON, and readers ignore unknown fields.
+ * Stores the cluster map as records of the system shard (docs/internals/data-format.md): one for the cluster, and one
+ * per node, shard and change. Values are JSON, and readers ignore unknown fields.
  */
 import { RingraftError, systemShardId } from '../../base/index.js';
 import {

@@ -1,6 +1,7 @@
 /**
- * Keeps a node's name to one process (docs/internals/architecture.md, "Node names"). A starting process claims the name, and is
- * refused if another one has it. If a pause or a partition has let two processes run, one exits when they meet.
+ * Keeps a node's name to one process (docs/internals/architecture.md, "Node names"). A starting process claims the
+ * name, and is refused if another one has it. If a pause or a partition has let two processes run, one exits when they
+ * meet.
  *
  * Invariants:
  * 1. A process saves no map and takes no incarnation before it has the name, so a refused one displaces nothing.

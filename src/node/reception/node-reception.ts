@@ -1,6 +1,6 @@
 /**
- * Decides which requests a node subscribes to (docs/internals/architecture.md, "Who receives a request"). Every node serves
- * whatever reaches it, so the nodes need no consensus: too many subscribers cost only speed.
+ * Decides which requests a node subscribes to (docs/internals/architecture.md, "Who receives a request"). Every node
+ * serves whatever reaches it, so the nodes need no consensus: too many subscribers cost only speed.
  *
  * Invariants:
  * 1. A node leaves a queue group only while it hears a reliable node that covers for it. In any doubt it subscribes.

@@ -1,7 +1,7 @@
 /**
  * The order-preserving byte encoding of secondary index entries. An entry is an encoded value, and a place is an entry
- * followed by the user key. They are stored on disk and sent between nodes (docs/internals/data-format.md), so changing the
- * encoding loses entries.
+ * followed by the user key. They are stored on disk and sent between nodes (docs/internals/data-format.md), so changing
+ * the encoding loses entries.
  *
  *   place = entry user-key
  *   entry = kind:u8 rest

@@ -1,7 +1,7 @@
 /**
- * The messages of a point-in-time consistent backup across all shards (docs/internals/protocol.md, "Backups"). Every leader
- * pauses its writes; then each appends a write barrier to its log and resumes. A "cut" is that point in time, and a
- * "copy" is a replica's checkpoint at the barrier.
+ * The messages of a point-in-time consistent backup across all shards (docs/internals/protocol.md, "Backups"). Every
+ * leader pauses its writes; then each appends a write barrier to its log and resumes. A "cut" is that point in time,
+ * and a "copy" is a replica's checkpoint at the barrier.
  */
 import { emptyBytes, type NodeId, type ShardId } from '../../base/index.js';
 import { decodeVersions, encodeVersions, type Version } from './versions.js';

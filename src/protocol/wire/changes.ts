@@ -1,6 +1,6 @@
 /**
- * The change feed between nodes, which serves watches (docs/internals/protocol.md). Decoders throw BAD_REQUEST for malformed
- * input. Decoded bytes are views of the input.
+ * The change feed between nodes, which serves watches (docs/internals/protocol.md). Decoders throw BAD_REQUEST for
+ * malformed input. Decoded bytes are views of the input.
  */
 
 import { messages } from '../proto/index.js';

@@ -1,4 +1,6 @@
-/** The cluster id, which distinguishes clusters of the same name (docs/internals/architecture.md, "Cluster identity"). */
+/**
+ * The cluster id, which distinguishes clusters of the same name (docs/internals/architecture.md, "Cluster identity").
+ */
 import { RingraftError, supports } from '../../base/index.js';
 import { type ClusterMap, isLowerRank, levelOf, rankOf } from './cluster-map.js';
 

@@ -1,4 +1,7 @@
-/** The messages and results of comparing a shard's replicas by Merkle tree, to detect divergence (docs/internals/protocol.md). */
+/**
+ * The messages and results of comparing a shard's replicas by Merkle tree, to detect divergence
+ * (docs/internals/protocol.md).
+ */
 import type { BucketId, NodeId, ReplicaId, ShardId } from '../../base/index.js';
 
 /** A 64-bit hash as 16 hexadecimal digits, because JSON numbers cannot hold it. */

@@ -1,7 +1,7 @@
 /**
  * The value of an `Edit` operation: many changes to one set or map, which a node applies as one write
- * (docs/internals/data-format.md). Each count precedes its items, so that a node can refuse an oversized edit before it allocates
- * memory for it.
+ * (docs/internals/data-format.md). Each count precedes its items, so that a node can refuse an oversized edit before it
+ * allocates memory for it.
  */
 import { emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
 import { maxTtlMs } from './bucket-settings.js';

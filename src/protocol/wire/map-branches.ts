@@ -1,7 +1,7 @@
 /**
- * Identifies the history that a cluster map belongs to (docs/internals/protocol.md, "Maps of another history"). Epochs and bucket
- * ids recur when a cluster is bootstrapped again or rolled back. So the first change of each manager begins a branch
- * with a random mark, and the map lists the most recent branches.
+ * Identifies the history that a cluster map belongs to (docs/internals/protocol.md, "Maps of another history"). Epochs
+ * and bucket ids recur when a cluster is bootstrapped again or rolled back. So the first change of each manager begins
+ * a branch with a random mark, and the map lists the most recent branches.
  *
  * Invariant: two maps that have the same mark at an epoch were the same map up to that epoch.
  */

@@ -1,4 +1,4 @@
-/** What a node's resident memory is made of (docs/internals/memory.md). */
+/** What a node's resident memory is made of (docs/internals/resources.md). */
 
 export type MemoryParts = {
   /** The code of Node.js and the native modules. 0 on systems other than Linux. */

@@ -1,6 +1,7 @@
 /**
- * What a cluster reports about a bucket to its mirrors, and what a mirror stores of that report (docs/internals/protocol.md,
- * "Between sites"). The decoders accept reports from later versions, and drop what this version does not know.
+ * What a cluster reports about a bucket to its mirrors, and what a mirror stores of that report
+ * (docs/internals/protocol.md, "Between sites"). The decoders accept reports from later versions, and drop what this
+ * version does not know.
  */
 
 import { bucketSettingList, hasSettingType, type MapBucketSettings, usesSetting } from './bucket-settings.js';

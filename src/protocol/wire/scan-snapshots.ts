@@ -1,6 +1,6 @@
 /**
- * The admin requests that take and release the snapshot of a scan (docs/internals/protocol.md, "Snapshot scans"). Each node that
- * leads shards keeps one part of the snapshot.
+ * The admin requests that take and release the snapshot of a scan (docs/internals/protocol.md, "Snapshot scans"). Each
+ * node that leads shards keeps one part of the snapshot.
  */
 import { isNodeId, type NodeId } from '../../base/index.js';
 import type { DecidedAttempt } from './backups.js';

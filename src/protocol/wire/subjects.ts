@@ -1,4 +1,7 @@
-/** Every NATS subject of the system (docs/internals/protocol.md). `cluster` and node ids are subject tokens by construction. */
+/**
+ * Every NATS subject of the system (docs/internals/protocol.md). `cluster` and node ids are subject tokens by
+ * construction.
+ */
 import type { NodeId } from '../../base/index.js';
 
 const internalRoot = '_kv.';

@@ -1,7 +1,7 @@
 /**
- * The messages of transactions and their two-phase commit (docs/internals/protocol.md, "Transactions"), and the lock and decision
- * records that shards store. `home` is a key in the primary shard, which decides the transaction. Decoders throw
- * BAD_REQUEST for malformed input. Decoded bytes are views of the input.
+ * The messages of transactions and their two-phase commit (docs/internals/protocol.md, "Transactions"), and the lock
+ * and decision records that shards store. `home` is a key in the primary shard, which decides the transaction. Decoders
+ * throw BAD_REQUEST for malformed input. Decoded bytes are views of the input.
  */
 import { type BucketId, mapKey } from '../../base/index.js';
 import { messages } from '../proto/index.js';

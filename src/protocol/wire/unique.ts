@@ -1,7 +1,7 @@
 /**
- * Unique indexes (docs/internals/protocol.md, "Unique indexes"). A transaction that adds a unique value also writes the value's
- * *gate*: a key in a reserved bucket that the cluster map does not list. Two transactions that add the same value
- * conflict on that key.
+ * Unique indexes (docs/internals/protocol.md, "Unique indexes"). A transaction that adds a unique value also writes the
+ * value's *gate*: a key in a reserved bucket that the cluster map does not list. Two transactions that add the same
+ * value conflict on that key.
  */
 import { createHash } from 'node:crypto';
 import type { BucketId } from '../../base/index.js';

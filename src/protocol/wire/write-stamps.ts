@@ -1,4 +1,7 @@
-/** The stamps by which a shard keeps the JetStream receiver's writes in order (docs/internals/protocol.md, "Stamped writes"). */
+/**
+ * The stamps by which a shard keeps the JetStream receiver's writes in order (docs/internals/protocol.md, "Stamped
+ * writes").
+ */
 
 export type WriteStamp = {
   /** The epoch of the receiver's tenure. */

@@ -1,6 +1,6 @@
 /**
- * The byte format of value files, and of their pointers and records in the tree (docs/internals/data-format.md). Numbers are
- * big-endian. These constants are on disk: changing one loses data.
+ * The byte format of value files, and of their pointers and records in the tree (docs/internals/data-format.md).
+ * Numbers are big-endian. These constants are on disk: changing one loses data.
  *
  *   file        = chunk*
  *   chunk       = "VALS" crc:u32 directory bytes:u32 value bytes:u32 directory value*     crc over the two lengths and the directory

@@ -1,5 +1,6 @@
 /**
- * Reads a segment and tells a torn write from corruption (docs/internals/data-format.md; "Protocol-Aware Recovery", FAST'18).
+ * Reads a segment and tells a torn write from corruption (docs/internals/data-format.md; "Protocol-Aware Recovery",
+ * FAST'18).
  *
  * Only one write is ever in flight, so only the last batch of the log can be torn, and that batch was never
  * acknowledged. An unreadable batch that is followed by a later one is damage.

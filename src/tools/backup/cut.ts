@@ -1,7 +1,7 @@
 /**
  * Takes a consistent cut of all shards. Every leader holds back its writes; once all do, each appends a barrier to its
- * log. A leader change or a slow node fails the attempt, which is retried with a longer hold (docs/internals/protocol.md,
- * "Backups").
+ * log. A leader change or a slow node fails the attempt, which is retried with a longer hold
+ * (docs/internals/protocol.md, "Backups").
  *
  * Invariants:
  * 1. No barrier is requested before every shard is held.

@@ -1,6 +1,6 @@
 /**
- * The manifest lists the contents of a backup (docs/internals/data-format.md, "Backups"). It is written last, so its presence
- * shows that the backup is complete.
+ * The manifest lists the contents of a backup (docs/internals/data-format.md, "Backups"). It is written last, so its
+ * presence shows that the backup is complete.
  */
 import { RingraftError } from '../../base/index.js';
 import type { ShownBucket } from '../../client/admin/index.js';

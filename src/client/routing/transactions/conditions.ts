@@ -1,6 +1,7 @@
 /**
  * Conditions on the writes of a transaction. Shards do not know about them. The coordinator assumes an outcome for each
- * condition and sends these assumptions as required (`isNeeded`) comparisons (docs/internals/protocol.md, "Transactions").
+ * condition and sends these assumptions as required (`isNeeded`) comparisons (docs/internals/protocol.md,
+ * "Transactions").
  *
  * Invariants:
  * 1. While an assumption is wrong, a shard runs neither branch and records nothing under the request id.

@@ -1,7 +1,7 @@
 /**
  * The transaction coordinator. It runs a single-shard transaction in one step, and a multi-shard transaction by
- * two-phase commit (docs/internals/protocol.md, "Transactions"). `home` is a key of the primary shard, which makes and records
- * the decision.
+ * two-phase commit (docs/internals/protocol.md, "Transactions"). `home` is a key of the primary shard, which makes and
+ * records the decision.
  *
  * Invariants:
  * 1. Nothing takes effect before the primary shard has decided, so an earlier failure has not happened.

@@ -1,6 +1,7 @@
 /**
- * Enforces unique indexes: checks that a transaction writes no unique value that another key holds (docs/internals/protocol.md,
- * "Unique indexes"). Each value has a gate, an internal key that every writer of the value also writes.
+ * Enforces unique indexes: checks that a transaction writes no unique value that another key holds
+ * (docs/internals/protocol.md, "Unique indexes"). Each value has a gate, an internal key that every writer of the value
+ * also writes.
  *
  * Invariant: a value's gate is read before the value is looked up. A concurrent writer of the same value changes the
  * gate, so the comparison of the gate's revision fails and the check is repeated.

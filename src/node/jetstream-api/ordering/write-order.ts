@@ -1,7 +1,7 @@
 /**
  * Executes the receiver's writes in the order of its calls: over an ordered bucket, and for each key of a sharded one. A
- * write may fail, but never takes effect after a later one (docs/internals/protocol.md, "Stamped writes"). Admission bounds the
- * number of writes that wait here.
+ * write may fail, but never takes effect after a later one (docs/internals/protocol.md, "Stamped writes"). Admission
+ * bounds the number of writes that wait here.
  */
 import type { RingraftClient } from '../../../client/core/index.js';
 import { stampedCallsOf } from '../../../client/routing/index.js';

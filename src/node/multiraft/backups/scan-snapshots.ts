@@ -1,6 +1,6 @@
 /**
- * This node's parts of the snapshots that scans read (docs/internals/protocol.md, "Snapshot scans"). A part has the shards that
- * the node led at the snapshot's moment.
+ * This node's parts of the snapshots that scans read (docs/internals/protocol.md, "Snapshot scans"). A part has the
+ * shards that the node led at the snapshot's moment.
  *
  * Invariants:
  * 1. A part is readable only if its shards applied nothing between its capture and `resume`, and a quorum confirmed

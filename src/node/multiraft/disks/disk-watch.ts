@@ -26,8 +26,8 @@ export class DiskWatch {
   }
 
   /**
-   * Detects a log write that does not return (docs/internals/pitfalls.md 36). The node can then neither acknowledge nor apply
-   * entries, so it must not lead. It transfers its leaderships and ignores its peers until the disk responds. A
+   * Detects a log write that does not return (docs/internals/pitfalls.md 36). The node can then neither acknowledge nor
+   * apply entries, so it must not lead. It transfers its leaderships and ignores its peers until the disk responds. A
    * leadership that no replica takes over ends at the next quorum check.
    */
   private checkAnswers(nowMs: number): void {

@@ -1,6 +1,6 @@
 /**
- * The engine format of secondary index entries (docs/internals/data-format.md). Like the ordered index, a secondary index is
- * shared by all shards of the node, so a query for a value needs only one seek.
+ * The engine format of secondary index entries (docs/internals/data-format.md). Like the ordered index, a secondary
+ * index is shared by all shards of the node, so a query for a value needs only one seek.
  *
  *   field key = "f" bucket:u16 index:u48 [place]       places as in `src/protocol/indexes/entries.ts`; without one: the index definition
  *   value     = flags:u8 [expires:u48] [length:u16 entry-before entry-behind]

@@ -1,5 +1,6 @@
 /**
- * The key layout of the engine (docs/internals/data-format.md). Numbers are big-endian, so that byte order is numeric order.
+ * The key layout of the engine (docs/internals/data-format.md). Numbers are big-endian, so that byte order is numeric
+ * order.
  *
  *   data key    = "d" bucket:u16 ring:u32 user-key       value = see `stored-values.ts`
  *   index key   = "i" bucket:u16 user-key                value = see `index-entries.ts`

@@ -1,6 +1,6 @@
 /**
- * The keys of a shard's two-phase commit records (docs/internals/data-format.md). They are stored under a ring position, like the
- * keys that they refer to. The `home` key of a transaction determines its primary shard.
+ * The keys of a shard's two-phase commit records (docs/internals/data-format.md). They are stored under a ring
+ * position, like the keys that they refer to. The `home` key of a transaction determines its primary shard.
  *
  *   lock key     = "t" ring:u32 1 bucket:u16 user-key      value = a KeyLock
  *   decision key = "t" ring:u32 2 attempt:8 bytes          value = a Decision; the position is that of the home key

@@ -1,6 +1,6 @@
 /**
- * The on-disk format of a key's history (docs/internals/data-format.md). Older versions are stored inside the value's record, so
- * they move with it and no other code has to know about them.
+ * The on-disk format of a key's history (docs/internals/data-format.md). Older versions are stored inside the value's
+ * record, so they move with it and no other code has to know about them.
  *
  *   versions = written:u48 kind:u8 older*                                   of the value itself, then the older ones, newest first
  *   older    = revision:u48 written:u48 kind:u8 length:u32 bytes

@@ -1,6 +1,6 @@
 /**
- * The formats of a shard's basic records (docs/internals/data-format.md): its applied position, its arc, and the buckets that it
- * has dropped.
+ * The formats of a shard's basic records (docs/internals/data-format.md): its applied position, its arc, and the
+ * buckets that it has dropped.
  */
 import {
   type BucketId,

@@ -79,7 +79,7 @@ export const loadCases: LimitCases = {
     file: 'tests/unit/storage/state-machine/sessions.test.ts',
     title: 'too many answers',
   },
-  'requests under one [pass](api.md#during-a-partition)': {
+  'requests under one [pass](../api.md#during-a-partition)': {
     file: 'tests/unit/node/api/named-requests.test.ts',
     title: 'a pass expires',
   },

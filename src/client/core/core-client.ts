@@ -6,6 +6,7 @@ import { valueIn } from './batch.js';
 import { type BulkErrorIn, BulkOutcomes } from './bulk-outcomes.js';
 import { checkTimeout } from './call-deadline.js';
 import type { Call } from './calls/call.js';
+import { transactionName } from './calls/repeated-writes.js';
 import { CallScheduler } from './calls/scheduler.js';
 import { type Capture, captureBytes, captureFields, captureTransaction } from './capture.js';
 import { KeyCall, type Settle, unordered } from './key-call.js';
@@ -31,7 +32,8 @@ export const callOrder = Symbol('callOrder');
 export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'>>;
 
 /** Takes a client's calls. */
-export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'closeWaiting'>;
+export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'closeWaiting'> &
+  Partial<Pick<CallScheduler, 'repeats'>>;
 
 export type CallLimits = { readonly maxInFlight: number; readonly maxBulkInFlight: number; readonly writer?: number };
 
@@ -92,6 +94,12 @@ export abstract class CoreClient extends ManyMethods {
   /** @internal */
   constructor(private readonly settings: CoreSettings) {
     super();
+  }
+
+  /** @internal The error to report for a function that commits by transactions under this request id. */
+  static errorOfRepeat(client: object, requestId: string | undefined, error: unknown): unknown {
+    if (requestId === undefined || !(client instanceof CoreClient)) return error;
+    return client.calls.repeats?.errorOf(transactionName(requestId), error) ?? error;
   }
 
   /** @internal From now on only calls on leases start, which a store needs to clean up before `close`. */
@@ -240,7 +248,7 @@ export abstract class CoreClient extends ManyMethods {
     }
     call.signal = options[abortSignal];
     call.traceparent = this.settings.traceparent?.();
-    if (this.isClosing && !isOfLease(call)) call.fail(closedError());
-    else this.calls.submit(call);
+    if (!this.isClosing || isOfLease(call)) this.calls.submit(call);
+    else call.fail(this.calls.repeats?.errorOf(call.requestName, closedError()) ?? closedError());
   }
 }

@@ -1,4 +1,5 @@
 /** A single-key call with checked options and captured arguments. */
+import { mapKey } from '../../base/index.js';
 import { ConsistencyLevel, OperationKind, type OperationResult } from '../../protocol/wire/index.js';
 import { Call, type KeyAccess } from './calls/call.js';
 import type { CurrentGet, Overlap } from './calls/overlapping-gets.js';
@@ -48,6 +49,11 @@ export class KeyCall extends Call {
 
   get bytes(): number {
     return this.key.length + this.value.length + (this.options.ifValue?.byteLength ?? 0) + overheadBytes;
+  }
+
+  override get requestName(): string | undefined {
+    const { requestId } = this.options;
+    return requestId === undefined ? undefined : `${this.bucket} ${this.key.length} ${mapKey(this.key)}${requestId}`;
   }
 
   override get isUrgent(): boolean {

@@ -22,6 +22,7 @@ import {
 } from '../../base/index.js';
 import {
   CallDeadline,
+  CoreClient,
   contentionBackoff,
   type KeyClient,
   receiptProbe,
@@ -46,7 +47,11 @@ type Outcome<T> = { readonly result: T } | { readonly error: unknown };
 
 export async function transact<T>(parts: TransactParts, work: Work<T>, options: TransactionCallOptions): Promise<T> {
   checkArgument('the work of a transaction', work, optionKinds.action);
-  const outcome = await new Call(parts, work, checkedOptions(options, knownInTransactions.transact)).outcome();
+  const checked = checkedOptions(options, knownInTransactions.transact);
+  const { requestId } = checked;
+  const outcome = await new Call(parts, work, checked).outcome().catch((error: unknown) => {
+    throw CoreClient.errorOfRepeat(parts.keys, requestId, error);
+  });
   if ('error' in outcome) throw outcome.error;
   return outcome.result;
 }

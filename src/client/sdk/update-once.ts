@@ -3,9 +3,10 @@
  * is a transaction with a receipt: a failed comparison records nothing, and at most one attempt of all calls commits.
  */
 import { createHash } from 'node:crypto';
-import { afterEffect, ConflictError, RingraftError, systemClock } from '../../base/index.js';
+import { afterEffect, ConflictError, RingraftError, systemClock, underRequestId } from '../../base/index.js';
 import {
   CallDeadline,
+  CoreClient,
   type KeyClient,
   receiptProbe,
   type TransactionRequest,
@@ -39,6 +40,11 @@ export class UpdateOnce<Read, Write, Key> {
     private readonly requestId: string,
   ) {
     this.stored = coding.keyBytes(key);
+  }
+
+  /** Makes an error account for an earlier call with this request id. */
+  errorOf(error: unknown): unknown {
+    return underRequestId(CoreClient.errorOfRepeat(this.client, this.requestId, error), this.requestId);
   }
 
   /** Returns the result of the attempt that committed, which may be an earlier one. Rejects with CONFLICT as a put does. */

@@ -9,7 +9,6 @@ import {
   pause,
   RingraftError,
   systemRandom,
-  underRequestId,
 } from '../../base/index.js';
 import { CallDeadline, type GetResult, type LookUpResult, type PutResult } from '../core/index.js';
 import type { Changed, Entry } from './entries.js';
@@ -39,11 +38,11 @@ export async function update<Read, Write, Key>(
   const { initial, timeout, requestId, ...others } = checkedOptions(options, known.update);
   const deadline = new CallDeadline(parts.clock, millisecondsOf(timeout ?? parts.timeoutMs));
   const { leftMs } = deadline;
+  const once = requestId === undefined ? undefined : parts.once(requestId);
   /** For the update's own requests. What `change` throws is passed on as it is. */
   const own = <T>(request: Promise<T>): Promise<T> =>
-    request.catch(deadline.rethrow).catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
+    request.catch(deadline.rethrow).catch((error: unknown) => Promise.reject(once?.errorOf(error) ?? error));
   const { signal, field, strict } = options;
-  const once = requestId === undefined ? undefined : parts.once(requestId);
 
   const attempt = async ({ item, context }: LookUpResult, write: Writer<Write, Key>): Promise<Changed<Write, Key>> => {
     const before = item === undefined ? undefined : parts.decode(item);

@@ -25,6 +25,8 @@ export type Cancellable = {
 };
 
 export type CallOwner = {
+  /** The error that the program gets for a call that is about to fail. */
+  errorOf(call: Call, error: Error): Error;
   onSettled(call: Call, error: Error | undefined): void;
   release(call: Call): void;
   /** Dispatches a read again, which keeps its turn, its slot and its deadline. */
@@ -75,6 +77,11 @@ export abstract class Call {
   abstract get bytes(): number;
   protected abstract reject(error: Error): void;
 
+  /** For a write with a request id: a name that its repeats share. */
+  get requestName(): string | undefined {
+    return undefined;
+  }
+
   /** Whether it bypasses admission, as a lease renewal does. */
   get isUrgent(): boolean {
     return false;
@@ -112,7 +119,7 @@ export abstract class Call {
   /** Does nothing if the call is settled. A write that may still take effect must fail with `happened: 'unknown'`. */
   fail(error: Error): void {
     if (this.isSettled) return;
-    this.reject(error);
+    this.reject(this.owner?.errorOf(this, error) ?? error);
     this.settle(error);
   }
 

@@ -23,6 +23,7 @@ import { abortedError, SignalListeners } from './aborts.js';
 import { Admission, type AdmissionDeps, bytesOf, type Lane } from './admission.js';
 import { type Call, type CallOwner, CallState, type Turn } from './call.js';
 import { KeyQueues } from './key-queues.js';
+import { RepeatedWrites } from './repeated-writes.js';
 import { StaleReads } from './stale-reads.js';
 
 export type SchedulerDeps = AdmissionDeps & {
@@ -39,6 +40,7 @@ export class CallScheduler implements CallOwner {
   private readonly keys: KeyQueues;
   private readonly admission: Admission;
   private readonly abandoned = new AbandonedWrites();
+  readonly repeats = new RepeatedWrites();
   private readonly signals = new SignalListeners((signal, calls) => this.abort(signal, calls));
   private readonly staleReads = new StaleReads(
     (read, sinceMs) => this.keys.isStuck(read, sinceMs),
@@ -73,11 +75,13 @@ export class CallScheduler implements CallOwner {
   }
 
   submit(call: Call): void {
-    const { signal } = call;
+    const { signal, requestName } = call;
     if (this.isClosed || signal?.aborted) {
-      call.fail(signal?.aborted ? abortedError(signal, 'no') : new RingraftError('CLOSED', 'the client is closed'));
+      const error = signal?.aborted ? abortedError(signal, 'no') : new RingraftError('CLOSED', 'the client is closed');
+      call.fail(this.repeats.errorOf(requestName, error));
       return;
     }
+    if (requestName !== undefined) this.repeats.add(requestName);
     call.owner = this;
     call.writer = this.writer;
     call.sequence = ++this.sequence;
@@ -101,7 +105,13 @@ export class CallScheduler implements CallOwner {
     this.run();
   }
 
+  errorOf(call: Call, error: Error): Error {
+    return this.repeats.errorOf(call.requestName, error, true);
+  }
+
   onSettled(call: Call, error: Error | undefined): void {
+    const { requestName } = call;
+    if (requestName !== undefined) this.repeats.onSettled(requestName, error);
     if (call.state !== CallState.Dispatched) this.listOf(call).remove(call);
     else if (call.mayRecur || (isRingraftError(error) && error.happened === 'unknown')) this.abandoned.add(call);
     else if (error === undefined && call.needsFence) this.abandoned.onFenced(call);

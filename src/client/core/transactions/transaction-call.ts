@@ -2,6 +2,7 @@
 import { mapKey } from '../../../base/index.js';
 import type { TransactionScope } from '../../../protocol/wire/index.js';
 import { Call, type KeyAccess } from '../calls/call.js';
+import { transactionName } from '../calls/repeated-writes.js';
 import { unordered } from '../key-call.js';
 import { toBytes } from '../operation-builder.js';
 import type { Key } from '../types.js';
@@ -46,6 +47,11 @@ export class TransactionCall extends Call {
     for (const work of [...(request.do ?? []), ...(request.else ?? [])]) add(work, work.op !== 'get');
     this.access = unordered in options ? [] : [...keys.values()];
     this.bytes = bytes;
+  }
+
+  override get requestName(): string | undefined {
+    const { requestId } = this.options;
+    return requestId === undefined ? undefined : transactionName(requestId);
   }
 
   /** Does nothing if the call is settled. */

@@ -100,6 +100,9 @@ const commonEndMs = 60_000;
 const graceMs = 5000;
 /** The timeout when requests get lost and no heartbeat has ever arrived. */
 const unheardTimeoutMs = 5000;
+/** Replaces `unheardTimeoutMs` in a client with replicas, whose `isCurrent` must turn false within 3 s. */
+const replicaTimeoutMs = 2000;
+const maxReplicaSilenceMs = 2700;
 const maxUnheardLosses = 2;
 /** A node sends at least two heartbeats before a response that takes this long. */
 const minSpokenMs = 1200;
@@ -131,6 +134,8 @@ export class LongPolls {
    * response arrives and no heartbeat ever has.
    */
   private isDeaf = false;
+  /** Set once the client has opened a local replica. */
+  hasReplicas = false;
   isClosed = false;
 
   private readonly bus: Bus;
@@ -255,7 +260,8 @@ export class LongPolls {
     if (isLost) return probeTimeoutMs;
     // One delayed response makes the client deaf, and then only the timeout reveals a lost request.
     const isUnheard = this.isDeaf || (!this.hasHeard && this.unheardLosses >= maxUnheardLosses);
-    return isUnheard ? unheardTimeoutMs : Math.ceil(2 * commonEndMs - (nowMs % commonEndMs));
+    if (isUnheard) return this.hasReplicas ? replicaTimeoutMs : unheardTimeoutMs;
+    return Math.ceil(2 * commonEndMs - (nowMs % commonEndMs));
   }
 
   /** Sends a new attempt. While disconnected it does nothing, and is called again after the reconnect. */
@@ -361,6 +367,7 @@ export class LongPolls {
     }
     const nowMs = this.clock.nowMs();
     for (const attempt of this.attempts.values()) {
+      if (this.isOverdue(attempt, nowMs)) this.noteLost(attempt.request);
       if (nowMs < this.endOf(attempt)) continue;
       this.forget(attempt);
       lost.push(attempt);
@@ -368,6 +375,12 @@ export class LongPolls {
     const left = lost.filter(isMissed);
     for (const { request } of left) this.noteLost(request);
     if (left.length > 0) void this.nodes.doubt().then(() => this.sendAgain(left));
+  }
+
+  /** Such an attempt is reported as lost but not yet resent, because its response may be on a slow link. */
+  private isOverdue({ request, sentMs }: Attempt, nowMs: number): boolean {
+    if (!this.isDeaf || !this.hasReplicas || request.isLost || request.isSettled) return false;
+    return nowMs - sentMs >= maxReplicaSilenceMs;
   }
 
   /** An attempt from before the client became deaf has a long timeout, and no heartbeat would show its loss. */

@@ -52,6 +52,12 @@ export class Watcher {
     return new ChangeReader({ ...this.parts, prefix, forms, waiting: this.requests() }, watched, since);
   }
 
+  /** @internal A reader whose `isHeard` turns false promptly even if no heartbeats reach this client. */
+  readForReplica(watched: Watched): ChangeReader {
+    this.requests().hasReplicas = true;
+    return this.read(watched, undefined);
+  }
+
   /** Reads the changes of a leaderless bucket on behalf of another site that also writes it. */
   readForSite(bucket: string, since: string | undefined, settled: () => string | undefined): SiteReader {
     checkBucketName(bucket);

@@ -446,7 +446,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   /** Creates an in-memory copy of the bucket that a watch keeps up to date. Close it when it is no longer needed. */
   replica(options: ReplicaOptions<Read, Key> = {}): Replica<Read, Key> {
     checkedOptions(options, known.replica);
-    const reader = this.parts.watcher.read(watchedOf(this.name, options, this.codecs), undefined);
+    const reader = this.parts.watcher.readForReplica(watchedOf(this.name, options, this.codecs));
     return new Replica(this.codecs, reader, this.parts.timeoutMs, options);
   }
 

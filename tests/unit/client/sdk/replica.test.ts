@@ -142,3 +142,20 @@ test('after a rollback onChange reports a key that has another value under the s
   await clock.advance(100);
   t.deepEqual(changes.slice(1), [{ type: 'put', key: 'a', value: 'new', revision: 1 }]);
 });
+
+test('without heartbeats a replica stays current, and notices a silent node within 3 s', async (t) => {
+  for (let phaseMs = 0; phaseMs < 2000; phaseMs += 300) {
+    const { clock, bucket, start } = watchedBucket();
+    const node = start('n1');
+    node.beats = false;
+    const replica = bucket.replica();
+    await clock.advance(20_000);
+    for (let ms = 0; ms < 6000 + phaseMs; ms += 100) {
+      await clock.advance(100);
+      t.true(replica.isCurrent);
+    }
+    node.hang();
+    await clock.advance(3000);
+    t.false(replica.isCurrent);
+  }
+});

@@ -67,7 +67,7 @@ export class Responder {
     this.queued = new QueueBudget(maxQueuedBytes);
     this.admission = new Admission(clock, 'requests', limits, this.queued, isShardDown);
     this.renewals = new Admission(clock, 'renewals', smallBodies, this.queued, isShardDown);
-    this.transactions = new Admission(clock, 'transactions', costly, this.queued);
+    this.transactions = new Admission(clock, 'transactions', costly, this.queued, isShardDown);
     this.leaderless = new Admission(clock, 'leaderless requests', costly, this.queued);
     this.streamCalls = new Admission(
       clock,

@@ -6,6 +6,7 @@ import { Program } from '../store/program.js';
 import { maxHeldMs } from './client-process.js';
 import type { Context } from './context.js';
 import { episodes } from './episodes.js';
+import { putIntent } from './intents.js';
 import { hasSmallWindows, type ScenarioKind, smallWindow } from './plan.js';
 import { isIn, type Stage, silence, untilNoLeader } from './stage.js';
 import { numbered, type StoreProgram } from './store-program.js';
@@ -61,13 +62,16 @@ async function expectService(
   sdk: StoreProgram,
   key: string,
   work: () => Promise<unknown>,
+  inTransactions = false,
 ): Promise<void> {
   const bucket = sdk.bucket('sharded');
   const held = await bucket.lock(key, { ttl: 2000 });
   let isOver = false;
   const probe = async (): Promise<void> => {
     while (!isOver) {
-      await bucket.incr(key, 1, { timeout: maxServiceMs }).catch((error: unknown) => {
+      const limits = { timeout: maxServiceMs };
+      const call = inTransactions ? bucket.transaction().incr(key, 1).run(limits) : bucket.incr(key, 1, limits);
+      await call.catch((error: unknown) => {
         throw new Violation('starvation', `a call to a healthy shard fails: ${messageOf(error)}`);
       });
       await world.sleep(200);
@@ -139,6 +143,11 @@ async function shardDown(stage: Stage): Promise<void> {
         : Promise.all(stuck.map((key) => sdk.calls.modify({ bucket: 'sharded', key })));
     const healthyKey = keys.find((key) => !isIn(shard, key)) as string;
     await Promise.all([expectService(context, sdk, healthyKey, flood), expectNotCurrent(stage, ['sharded'])]);
+    const transact = (key: string): Promise<void> => {
+      const target = { bucket: 'sharded', key };
+      return sdk.run({ target, limits: {}, put: putIntent(context, target), otherKeys: [] });
+    };
+    await expectService(context, sdk, healthyKey, () => Promise.all(stuck.map(transact)), true);
   }
   await load(stage, 1000, 15);
   undo();

@@ -129,6 +129,7 @@ const readsTooLargeMessage = 'what the transaction reads does not fit into one m
 /** The message for a refusal by the state machine, where the error code alone does not explain it. */
 export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease, value }: Operation): string => {
   if (codeOf(code) === 'WRONG_SHARD') return splitMessage;
+  if (kind === OperationKind.FenceKey) return 'too many clients have recently given up writes in this bucket';
   if (kind === OperationKind.Transaction) return codeOf(code) === 'TOO_LARGE' ? readsTooLargeMessage : '';
   switch (codeOf(code)) {
     case 'LEASE_OVER':

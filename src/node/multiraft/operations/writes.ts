@@ -129,13 +129,21 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       this.refusals.add(group, pending, errorResult(operation.requestId, 'TOO_LARGE', whyFull));
       return;
     }
-    const why = bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket);
+    const why =
+      this.whyAwaitsDrop(group, pending) ?? (bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket));
     const isHeld = this.leaseRules.isHeldBack(operation, this.parts.maps.current, wallMs);
     if (why !== undefined || isHeld) {
       this.refusals.add(group, pending, why ?? locksHeldResult(operation.requestId));
       return;
     }
     this.gather(group, pending, batch, bucket, wallMs);
+  }
+
+  /** A forwarded write may have been meant for a replaced bucket, whose fences hold elsewhere only once it is dropped. */
+  private whyAwaitsDrop({ shardId }: Group, { operation }: PendingOperation): OperationResult | undefined {
+    const { store, maps } = this.parts;
+    if (!operation.writer || !store.calls.awaitsDrop(shardId, operation.writer, maps.removedBuckets)) return undefined;
+    return errorResult(operation.requestId, 'BUSY', 'a bucket is being removed');
   }
 
   private gather(

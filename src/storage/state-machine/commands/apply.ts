@@ -54,6 +54,7 @@ const tooLarge = codeNumber('TOO_LARGE');
 const notUnique = codeNumber('NOT_UNIQUE');
 const bucketFull = codeNumber('BUCKET_FULL');
 const fenceRaised: Outcome = { code: okCode, revision: 0, found: true };
+const fenceRefused = refused(codeNumber('BUSY'), undefined);
 
 const isKeyFence = ({ kind }: Command): boolean => kind === CommandKind.FenceKey;
 
@@ -204,7 +205,8 @@ export class Applier {
   }
 
   private raiseFence(shard: ShardState, command: Command, writer: number): Outcome {
-    const { callSequence = 0 } = command;
+    const { bucketId, callSequence = 0 } = command;
+    if (!shard.fences.admits(bucketId, writer)) return fenceRefused;
     const hasEvicted = shard.fences.raise(command, writer, callSequence, shard.sessionTimeMs, this.pendingOf(shard));
     if (hasEvicted) this.counters.keyFencesEvicted++;
     return fenceRaised;

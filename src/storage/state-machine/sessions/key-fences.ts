@@ -3,42 +3,54 @@
  * client has given up cannot take effect after a later one. All fences are in memory, each with a record in the engine.
  *
  *   key    = system key of kind `KeyFences`, with a serial number as its index
- *   record = writer:u48 key hash:u64 call sequence:u48 session time:u48
+ *   record = writer:u48 key hash:u64 call sequence:u48 session time:u48 bucket id:u16
  *
  * Invariants:
  * 1. A fence is never lowered.
- * 2. Fences are dropped oldest first, only by the log: for their age in session time, or beyond `maxKeyFences`.
+ * 2. Only age in session time ends a refusal. A fence that is evicted beyond `maxKeyFences` raises its writer's fence
+ *    on the whole bucket instead. That also refuses the writer's other calls of that age, which have usually ended.
  * 3. The serial numbers follow from the records alone, so a replica that restarts continues like one that does not.
+ * 4. The limits are for each bucket, so the writers of one cannot displace the fences of another.
  */
-import type { ShardId } from '../../../base/index.js';
+import type { BucketId, ShardId } from '../../../base/index.js';
 import { hash64 } from '../../../protocol/ring/index.js';
 import type { KeyName } from '../../../protocol/wire/index.js';
 import type { EngineBatch, EnginePair } from '../../engine/index.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { writeU48 } from '../records/numbers.js';
 
-/** Replicas must agree on these two limits, so changing one requires a feature level. */
+/** Replicas must agree on these limits, so changing one requires a feature level. */
 export const maxKeyFences = 10_000;
+export const maxFencedWriters = 10_000;
 export const keyFenceLifetimeMs = 7_200_000;
 
-const recordBytes = 26;
+const recordBytes = 28;
+/** The key hash of a fence on all keys of a bucket. */
+const allKeys = 0n;
 
 type Fence = {
   readonly serial: number;
+  readonly bucketId: BucketId;
   readonly writer: number;
   readonly keyHash: bigint;
   readonly callSequence: number;
   readonly atMs: number;
 };
 
+type BucketFences = {
+  /** The fences on single keys, oldest first. */
+  readonly ofKeys: Set<Fence>;
+  writers: number;
+};
+
 type Records = Pick<EngineBatch, 'put' | 'delete'>;
 
-const keyHashOf = ({ bucketId, key }: KeyName): bigint => hash64(key, BigInt(bucketId));
+const keyHashOf = (key: Buffer): bigint => hash64(key, 0n) || 1n;
 
-function encodeFence({ writer, keyHash, callSequence, atMs }: Fence): Buffer {
+function encodeFence({ bucketId, writer, keyHash, callSequence, atMs }: Fence): Buffer {
   const bytes = Buffer.allocUnsafe(recordBytes);
   const hashEnd = bytes.writeBigUInt64BE(keyHash, writeU48(bytes, writer, 0));
-  writeU48(bytes, atMs, writeU48(bytes, callSequence, hashEnd));
+  bytes.writeUInt16BE(bucketId, writeU48(bytes, atMs, writeU48(bytes, callSequence, hashEnd)));
   return bytes;
 }
 
@@ -48,14 +60,19 @@ const decodeFence = ([key, record]: EnginePair): Fence => ({
   keyHash: record.readBigUInt64BE(6),
   callSequence: record.readUIntBE(14, 6),
   atMs: record.readUIntBE(20, 6),
+  bucketId: record.readUInt16BE(26) as BucketId,
 });
 
 export class KeyFences {
   private readonly byAge = new Set<Fence>();
-  private readonly byWriter = new Map<number, Map<bigint, Fence>>();
+  private readonly byWriter = new Map<number, Map<BucketId, Map<bigint, Fence>>>();
+  private readonly byBucket = new Map<BucketId, BucketFences>();
   private newestSerial = 0;
 
-  constructor(private readonly shardId: ShardId) {}
+  constructor(
+    private readonly shardId: ShardId,
+    private readonly hasDropped: (bucketId: BucketId) => boolean,
+  ) {}
 
   get size(): number {
     return this.byAge.size;
@@ -66,22 +83,41 @@ export class KeyFences {
     for (const pair of pairs) this.add(decodeFence(pair));
   }
 
+  /**
+   * The fences of a dropped bucket hold in all buckets. A restore replaces a bucket by another of the same name, and a
+   * late request of the NATS API then goes to that one.
+   */
   refuses(name: KeyName, writer: number, callSequence: number): boolean {
-    return callSequence < (this.byWriter.get(writer)?.get(keyHashOf(name))?.callSequence ?? 0);
+    const ofWriter = this.byWriter.get(writer);
+    if (ofWriter === undefined) return false;
+    const hashes = [keyHashOf(name.key), allKeys];
+    for (const [bucketId, fences] of ofWriter) {
+      if (bucketId !== name.bucketId && !this.hasDropped(bucketId)) continue;
+      if (hashes.some((hash) => callSequence < (fences.get(hash)?.callSequence ?? 0))) return true;
+    }
+    return false;
   }
 
-  /** Sets or raises a fence. Returns whether the oldest fence was evicted for it. */
-  raise(name: KeyName, writer: number, callSequence: number, atMs: number, records: Records): boolean {
-    const keyHash = keyHashOf(name);
-    const former = this.byWriter.get(writer)?.get(keyHash);
-    if (former !== undefined && former.callSequence >= callSequence) return false;
-    const fence = { serial: this.size === 0 ? 0 : this.newestSerial + 1, writer, keyHash, callSequence, atMs };
-    if (former !== undefined) this.remove(former, records);
-    this.add(fence);
-    records.put(systemKey(this.shardId, SystemKind.KeyFences, fence.serial), encodeFence(fence));
-    if (this.size <= maxKeyFences) return false;
-    const [oldest] = this.byAge;
-    this.remove(oldest as Fence, records);
+  /** Whether the writer has fences in one of the removed buckets that the log has yet to drop. */
+  awaitsDrop(writer: number, removed: Pick<Set<BucketId>, 'has'>): boolean {
+    const ofWriter = this.byWriter.get(writer);
+    return ofWriter !== undefined && [...ofWriter.keys()].some((id) => removed.has(id) && !this.hasDropped(id));
+  }
+
+  admits(bucketId: BucketId, writer: number): boolean {
+    const writers = this.byBucket.get(bucketId)?.writers ?? 0;
+    return writers < maxFencedWriters || this.byWriter.get(writer)?.has(bucketId) === true;
+  }
+
+  /** Sets or raises a fence of an admitted writer. Returns whether the bucket's oldest fence was evicted for it. */
+  raise({ bucketId, key }: KeyName, writer: number, callSequence: number, atMs: number, records: Records): boolean {
+    this.set({ bucketId, writer, keyHash: keyHashOf(key), callSequence, atMs }, records);
+    const { ofKeys } = this.byBucket.get(bucketId) as BucketFences;
+    if (ofKeys.size <= maxKeyFences) return false;
+    const oldest = ofKeys.values().next().value as Fence;
+    this.remove(oldest, records);
+    const floor = this.byWriter.get(oldest.writer)?.get(bucketId)?.get(allKeys)?.callSequence ?? 0;
+    this.set({ ...oldest, keyHash: allKeys, callSequence: Math.max(floor, oldest.callSequence), atMs }, records);
     return true;
   }
 
@@ -98,17 +134,41 @@ export class KeyFences {
       records.put(systemKey(shardId, SystemKind.KeyFences, fence.serial), encodeFence(fence));
   }
 
+  /** An equal fence is renewed. */
+  private set(wanted: Omit<Fence, 'serial'>, records: Records): void {
+    const former = this.byWriter.get(wanted.writer)?.get(wanted.bucketId)?.get(wanted.keyHash);
+    if (former !== undefined && former.callSequence > wanted.callSequence) return;
+    const fence = { ...wanted, serial: this.size === 0 ? 0 : this.newestSerial + 1 };
+    if (former !== undefined) this.remove(former, records);
+    this.add(fence);
+    records.put(systemKey(this.shardId, SystemKind.KeyFences, fence.serial), encodeFence(fence));
+  }
+
   private add(fence: Fence): void {
-    const ofWriter = this.byWriter.get(fence.writer) ?? new Map<bigint, Fence>();
-    this.byWriter.set(fence.writer, ofWriter.set(fence.keyHash, fence));
+    const { bucketId, writer, keyHash } = fence;
+    const bucket = this.byBucket.get(bucketId) ?? { ofKeys: new Set<Fence>(), writers: 0 };
+    const ofWriter = this.byWriter.get(writer) ?? new Map<BucketId, Map<bigint, Fence>>();
+    const fences = ofWriter.get(bucketId) ?? new Map<bigint, Fence>();
+    if (fences.size === 0) bucket.writers++;
+    if (keyHash !== allKeys) bucket.ofKeys.add(fence);
+    this.byBucket.set(bucketId, bucket);
+    this.byWriter.set(writer, ofWriter.set(bucketId, fences.set(keyHash, fence)));
     this.byAge.add(fence);
     this.newestSerial = fence.serial;
   }
 
   private remove(fence: Fence, records: Records): void {
-    const ofWriter = this.byWriter.get(fence.writer);
-    ofWriter?.delete(fence.keyHash);
-    if (ofWriter?.size === 0) this.byWriter.delete(fence.writer);
+    const { bucketId, writer, keyHash } = fence;
+    const bucket = this.byBucket.get(bucketId) as BucketFences;
+    const ofWriter = this.byWriter.get(writer);
+    const fences = ofWriter?.get(bucketId);
+    fences?.delete(keyHash);
+    if (fences?.size === 0) {
+      ofWriter?.delete(bucketId);
+      if (--bucket.writers === 0) this.byBucket.delete(bucketId);
+    }
+    if (ofWriter?.size === 0) this.byWriter.delete(writer);
+    bucket.ofKeys.delete(fence);
     this.byAge.delete(fence);
     records.delete(systemKey(this.shardId, SystemKind.KeyFences, fence.serial));
   }

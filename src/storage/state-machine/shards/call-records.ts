@@ -1,5 +1,5 @@
 /** Read-only access to what the shards remember of clients' calls, for the responses that do not come from the log. */
-import { mapKey, type ShardId } from '../../../base/index.js';
+import { type BucketId, mapKey, type ShardId } from '../../../base/index.js';
 import { type KeyName, type Operation, okCode } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { lastBucketId } from '../records/keys.js';
@@ -34,6 +34,11 @@ export class CallRecords {
 
   isFenced(shardId: ShardId, name: KeyName, writer: number, callSequence: number): boolean {
     return this.shards.get(shardId)?.fences.refuses(name, writer, callSequence) === true;
+  }
+
+  /** See `KeyFences.awaitsDrop`. */
+  awaitsDrop(shardId: ShardId, writer: number, removed: Pick<Set<BucketId>, 'has'>): boolean {
+    return this.shards.get(shardId)?.fences.awaitsDrop(writer, removed) === true;
   }
 
   /** Whether memory shows that the write has succeeded. `clientId` owns its sequence. */

@@ -176,7 +176,7 @@ export class ShardState {
     this.removals = new RemovalTally(removalLimits);
     this.sessions = new SessionTable(limits);
     this.leases = new LeaseTable(shardId);
-    this.fences = new KeyFences(shardId);
+    this.fences = new KeyFences(shardId, (bucketId) => this.hasDropped(bucketId));
   }
 
   /** A split changes the arc. Long-running work continues with the arc that it started with. */

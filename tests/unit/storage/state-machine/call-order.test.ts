@@ -12,7 +12,11 @@ import {
 } from '../../../../src/protocol/wire/index.js';
 import { maxEntryReadBytes } from '../../../../src/storage/state-machine/commands/entry-order.js';
 import type { AppliedEntry, Outcome } from '../../../../src/storage/state-machine/index.js';
-import { keyFenceLifetimeMs, maxKeyFences } from '../../../../src/storage/state-machine/sessions/key-fences.js';
+import {
+  keyFenceLifetimeMs,
+  maxFencedWriters,
+  maxKeyFences,
+} from '../../../../src/storage/state-machine/sessions/key-fences.js';
 import { type CommandSpec, type EntrySpec, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
 
 const { Fenced, OutOfOrder, ReadTooLarge } = OrderRefusal;
@@ -111,13 +115,27 @@ test('a fence expires by session time, which a clock that jumps ahead does not a
   t.is(await fencesAfter(keyFenceLifetimeMs / 2), 0);
 });
 
-test('beyond the limit the oldest fence is evicted and counted', async (t) => {
+test('beyond the limit the oldest fence is evicted, and its call stays refused', async (t) => {
   const fixture = await StoreFixture.start();
-  const fences = Array.from({ length: maxKeyFences }, (_, at) => fence(5, `k${at}`));
-  await fixture.apply(entry(...fences, fence(6, 'k0'), fence(5)));
-  const { keyFences, counters } = fixture.store.calls;
-  t.deepEqual([keyFences, counters.keyFencesEvicted], [maxKeyFences, 1]);
-  t.deepEqual(await codes(fixture.apply(entry(put(1, { key: 'k0' }), put(2, { key: 'k1' })))), [Fenced, okCode]);
+  const fences = Array.from({ length: maxKeyFences }, (_, at) => fence(at === 2 ? 3 : 5, `k${at}`));
+  await fixture.apply(entry({ ...fence(5), bucketId: 2 }, ...fences, fence(9, 'k0'), fence(9, 'a'), fence(9, 'b')));
+  t.is(fixture.store.calls.counters.keyFencesEvicted, 2);
+  await fixture.sync();
+  await fixture.restart();
+  const late = [put(8, { key: 'k0' }), put(4, { key: 'k1' }), put(2, { key: 'k2' }), put(1, { bucketId: 2 })];
+  t.deepEqual(await codes(fixture.apply(entry(...late))), Array(4).fill(Fenced));
+  const others = [put(5), put(3, { bucketId: 2, key: 'k1' }), put(6, { order: { callSequence: 1, writer: 1 } })];
+  t.deepEqual(await codes(fixture.apply(entry(...others))), Array(3).fill(okCode));
+  t.is(fixture.store.calls.keyFences, maxKeyFences + 2);
+});
+
+test('a bucket with too many writers refuses only the fences of its new writers', async (t) => {
+  const fixture = await StoreFixture.start();
+  const fenceOf = (writer: number, key = 'k') => ({ ...fence(5, key), order: { callSequence: 5, writer } });
+  await fixture.apply(entry(...Array.from({ length: maxFencedWriters }, (_, at) => fenceOf(at + 1))));
+  const further = entry(fence(5), { ...fence(5), bucketId: 2 }, fenceOf(2, 'other'), fence(5));
+  t.deepEqual(await codes(fixture.apply(further)), [codeNumber('BUSY'), okCode, okCode, codeNumber('BUSY')]);
+  t.deepEqual(await codes(fixture.apply(entry(put(1, { order: { callSequence: 1, writer: 1 } })))), [Fenced]);
 });
 
 test('a batch goes on after a conflict, and stops unrecorded at a missing predecessor', async (t) => {

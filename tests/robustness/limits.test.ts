@@ -17,7 +17,9 @@ import { scanCases } from '../support/limits/scan-cases.js';
 import { peakResidentBytes } from '../support/node-memory.js';
 
 const cases: LimitCases = { ...dataCases, ...requestCases, ...loadCases, ...scanCases, ...featureCases };
-const rows = limitRows();
+const caseNames = Object.keys(cases);
+// The cases share a node, so their order must not depend on the pages: `cached_bytes` includes what leaderless cases leave in their own cache.
+const rows = [...limitRows()].sort((a, b) => caseNames.indexOf(a.name) - caseNames.indexOf(b.name));
 const selected = new RegExp(process.env.LIMITS ?? '');
 
 async function goPast(t: Test, node: LimitedNode, row: LimitRow, { bucket: settings, run }: RealCase): Promise<void> {

@@ -78,8 +78,8 @@ test(
   clusterScenario(small, async (t, s) => {
     await begin(s);
     const cases = [
-      [/./, true, 'put batch'],
-      [/\.k$/, true, 'put txn'],
+      [/./, true, 'put batch batch'],
+      [/\.k$/, true, 'put txn txn'],
       [/(put|get|append)\.orders\.k$/, true, 'put append get put append get'],
       [/./, false, 'put batch get batch get'],
       [/\.k$/, false, 'put append append get put append get'],
@@ -146,11 +146,19 @@ test(
         isKeyBatch ? fate : 'delivered',
       );
       const once = (value: string) => append(value, { requestId: fate + value });
-      const calls = [put('a'), outcome(get()), once('b'), append('c'), once('d'), get()];
+      // With fewer changes from reading to writing, the reads would travel apart from the later writes.
+      const mixed = () => [...'1234'].flatMap((id) => [outcome(get()), append('', { requestId: fate + id })]);
+      const calls = [put('a'), ...mixed(), outcome(get()), once('b'), append('c'), once('d'), get()];
       await s.run(200);
       link.fate = () => 'delivered';
       link.reconnect();
-      t.deepEqual(await all(calls), ['ok', 'TIMEOUT no', 'ok', 'TIMEOUT unknown', 'ok', last]);
+      t.deepEqual(await all(calls), [
+        'ok',
+        ...Array(5).fill(['TIMEOUT no', 'ok']).flat(),
+        'TIMEOUT unknown',
+        'ok',
+        last,
+      ]);
       await deliverHeld();
       t.is(await s.wait(get()), last);
     }
@@ -184,11 +192,12 @@ test(
       isKeyBatch && batches++ === 0 ? 'held' : 'delivered',
     );
     const controller = new AbortController();
-    const calls = [put('a'), get(), append('b'), get(), put('x', { [abortSignal]: controller.signal } as WriteOptions)];
+    const aborted = { [abortSignal]: controller.signal } as WriteOptions;
+    const calls = [put('a'), get(), append('b'), ...[...'wxyz'].flatMap((value) => [get(), put(value, aborted)])];
     await s.run(200);
     controller.abort();
     answerFirstHeld([{ revision: 1, value: Buffer.from('a') }]);
-    t.deepEqual(await all(calls), ['ok', 'a', 'ok', 'ab', 'CLOSED unknown']);
+    t.deepEqual(await all(calls), ['ok', 'a', 'ok', ...Array(4).fill(['ab', 'CLOSED unknown']).flat()]);
   }),
 );
 

@@ -107,6 +107,24 @@ test(
 );
 
 test(
+  'puts and gets of large values share messages, and a get never returns a value that was not stored',
+  clusterScenario(small, async (t, s) => {
+    const { link, get, put, all } = await begin(s);
+    const values = [...'abcde'].map((letter) => letter.repeat(5000));
+    const run = () => all([put(''), ...values.flatMap((value) => [put(value), get()])]);
+    const expected = ['ok', ...values.flatMap((value) => ['ok', value])];
+    t.deepEqual(await run(), expected);
+    t.is(link.messages, 2);
+    link.fate = () => (link.messages === 4 ? 'unanswered' : 'delivered');
+    t.deepEqual(await run(), expected);
+    for (const stored of ['', 'y'.repeat(5000)]) {
+      const outcomes = await all([put(stored), put('x'.repeat(5000), { ifAbsent: true }), get(), put('z')]);
+      t.deepEqual(outcomes, ['ok', 'CONFLICT no', stored, 'ok']);
+    }
+  }),
+);
+
+test(
   'a write that timed out or was aborted, alone or in a batch, never lands after a later one',
   clusterScenario(small, async (t, s) => {
     const { link, get, put, all, deliverHeld } = await begin(s);

@@ -77,6 +77,16 @@ for (const [login, grants] of Object.entries(logins)) {
     t.is(await leases(s), holders.length);
   });
 
+  check('close lets the writes that wait for their key or for the link go first', async (t, s, { store, timers }) => {
+    const bucket = store.bucket('sharded');
+    const value = 'x'.repeat(15_000);
+    const writes = Array.from({ length: 10 }, (_, at) => [bucket.incr('web.n'), bucket.put(`web.${at}`, value)]);
+    await s.wait(Promise.allSettled([...writes.flat(), store.close()]));
+    t.is((await s.wait(s.client.raw.get('sharded', 'web.n')))?.value.toString(), '10');
+    t.is(await s.wait(s.client.raw.count('sharded')), 11);
+    t.is(timers.leftover, undefined);
+  });
+
   check('close ends the retries of an outage', async (t, s, { store, bus, timers }) => {
     const bucket = store.bucket('sharded');
     bus.isDeaf = true;
@@ -115,8 +125,8 @@ for (const [login, grants] of Object.entries(logins)) {
     const waiter = codeOf(bucket.lock('web.a', { ttl }));
     await s.run(1000);
     bus.bytesPerMs = 5;
-    void codeOf(bucket.get('web.b'));
-    const queued = bucket.put('web.b', 'v');
+    void codeOf(bucket.put('web.b', 'v'));
+    const queued = bucket.get('web.b');
     const closed = store.close();
     const calls: Promise<unknown>[] = [
       queued,

@@ -5,13 +5,13 @@
 import test from '#ava';
 import { emptyBytes, type ShardId, storedKeyIn } from '../../src/base/index.js';
 import { stepOperation } from '../../src/client/routing/transactions/steps.js';
-import { maxSessionReadBytes } from '../../src/node/multiraft/groups/command-builder.js';
 import {
   Branch,
   codeNumber,
   decodeResultBatch,
   encodeOperationBatch,
   type MapBucket,
+  maxSessionReadBytes,
   nodeSubject,
   type Operation,
   OperationKind,

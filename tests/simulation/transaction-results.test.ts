@@ -35,6 +35,16 @@ story('a retry may differ in its values, its comparisons and the branch that did
   t.deepEqual(await run('b'), await run('c'));
 });
 
+story('a retry may drop trailing operations, but no others', async (t, { bucket }) => {
+  for (const tag of ['{t}', '']) {
+    const run = (keys: string) =>
+      [...keys].reduce((steps, key) => steps.incr(tag + key), bucket.transaction()).run({ requestId: 'id' });
+    const { results } = await run('abc');
+    t.deepEqual((await run('ab')).results, results.slice(0, 2));
+    for (const keys of ['ac', 'abcd']) t.like(await ending(() => run(keys)), ofAnother);
+  }
+});
+
 const withBinaryKeys = (keys: KeyClient) =>
   new Bucket(name, { keys, watcher: undefined as never, timeoutMs: 5000, keyCodec: bytes, valueCodec: text });
 

@@ -111,6 +111,8 @@ export class RequestsClient extends CoreClient implements KeyClient {
   private async shutDown(): Promise<void> {
     const { bus, ownsBus } = this.parts;
     this.beginClose();
+    const writes = this.calls.finishWrites();
+    if (writes !== undefined) await writes;
     this.snapshots.releaseAll();
     this.calls.close();
     this.transport.exchange.close();

@@ -23,7 +23,7 @@ import { senseless } from './responses.js';
 export const unsupportedMs = 10_000;
 /** Where order is not promised, the rest of a burst is sent at once after this many round trips, or it would time out. */
 export const maxBestEffortSteps = 16;
-/** The round trips that a batch may spend on keeping all its calls repeatable. */
+/** The round trips that a batch may spend on keeping its reads repeatable. */
 const maxExtraSteps = 4;
 const keyBatchHeaders = { ...protobufHeaders, [keyBatchHeader]: 'true' };
 
@@ -35,11 +35,10 @@ export const isAbandoned = ({ isDecided, happened, call }: PendingRequest): bool
   isDecided ? call?.mayRecur === true : happened === 'unknown';
 
 /**
- * A read cannot be repeated if it shares a message with a later write. If nothing else prevents a retry, and it costs few
- * round trips, the message ends before that write.
+ * A read cannot be repeated if it shares a message with a later write. If it costs few round trips, the message ends
+ * before that write.
  */
 function keepingRepeatable(due: Requests): Requests {
-  if (!due.every(({ isRepeatable }) => isRepeatable)) return due;
   const ends = due.flatMap((pending, at) => (isWrite(pending) && due[at - 1]?.apiCall.isWrite === false ? [at] : []));
   return ends.length > maxExtraSteps ? due : due.slice(0, ends[0]);
 }

@@ -5,6 +5,7 @@ import { checkedMany, noOptions, togetherOptions, transactionOptions, wrongField
 import { valueIn } from './batch.js';
 import { type BulkErrorIn, BulkOutcomes } from './bulk-outcomes.js';
 import { checkTimeout } from './call-deadline.js';
+import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-backlog.js';
 import type { Call } from './calls/call.js';
 import { transactionName } from './calls/repeated-writes.js';
 import { CallScheduler } from './calls/scheduler.js';
@@ -89,6 +90,10 @@ const closedError = (): RingraftError => new RingraftError('CLOSED', 'the client
 export abstract class CoreClient extends ManyMethods {
   /** @internal */
   protected abstract readonly calls: CallSink;
+  private readonly backlogs = new BulkBacklogs(
+    (call) => this.calls.submit(call),
+    (call, error) => this.refuse(call, error),
+  );
   private isClosing = false;
 
   /** @internal */
@@ -102,10 +107,11 @@ export abstract class CoreClient extends ManyMethods {
     return client.calls.repeats?.errorOf(transactionName(requestId), error) ?? error;
   }
 
-  /** @internal From now on only calls on leases start, which a store needs to clean up before `close`. */
+  /** @internal From now on only earlier writes start, and calls on leases, which a store needs to clean up before `close`. */
   beginClose(): void {
     this.isClosing = true;
-    this.calls.closeWaiting((call) => !isOfLease(call));
+    for (const backlog of this.backlogs.all) backlog.fail(closedError());
+    this.calls.closeWaiting((call) => !call.isHeldWrite && !isOfLease(call));
   }
 
   /** @internal Throws CLOSED after `beginClose`. */
@@ -139,19 +145,19 @@ export abstract class CoreClient extends ManyMethods {
     options: ReadOptions & WriteOptions,
   ): Promise<Settled<T>[]> {
     const own = this.ownOptions(method, options);
-    return this.bulk(keys.count, (at, { onResult, onError }) =>
-      this.callOf(method, bucket, keys.keyAt(at), keys.valueAt(at), own, onResult, onError),
+    return this.bulk(keys.count, (at, { onResult, onError }, capture) =>
+      this.callOf(method, bucket, keys.keyAt(at), keys.valueAt(at), own, onResult, onError, capture),
     );
   }
 
   protected askBatch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
-    return this.bulk(operations.length, (at, { onResult, onError }) => {
+    return this.bulk(operations.length, (at, { onResult, onError }, capture) => {
       const operation = operations[at] as BatchOperation;
       const wrong = wrongField(operation);
       if (wrong !== undefined) throw wrong;
       const { op, key, options = noOptions } = operation;
       const own = this.ownOptions(asData[op], options);
-      return this.callOf(asData[op], bucket, key, valueIn(operation), own, onResult, onError);
+      return this.callOf(asData[op], bucket, key, valueIn(operation), own, onResult, onError, capture);
     });
   }
 
@@ -194,20 +200,26 @@ export abstract class CoreClient extends ManyMethods {
     });
   }
 
-  private bulk<T>(count: number, callAt: (at: number, outcomes: BulkOutcomes<T>) => KeyCall): Promise<Settled<T>[]> {
+  private bulk<T>(
+    count: number,
+    callAt: (at: number, outcomes: BulkOutcomes<T>, capture: Capture) => KeyCall,
+  ): Promise<Settled<T>[]> {
     const outcomes = new BulkOutcomes<T>(count, this.settings.bulkErrorIn);
+    const isLarge = count > maxSubmittedInBulk && !this.isClosing;
+    const backlog = isLarge ? new BulkBacklog(this.backlogs, outcomes, count) : undefined;
     for (let at = 0; at < count; at++) {
       let call: KeyCall;
       try {
-        call = callAt(at, outcomes);
+        call = callAt(at, outcomes, isLarge ? 'allButBytes' : this.settings.capture);
       } catch (error) {
         outcomes.onError(error as Error, at);
         continue;
       }
       call.index = at;
       call.bulk = outcomes;
-      this.submit(call, call.options as Options);
+      this.submit(call, call.options as Options, backlog);
     }
+    backlog?.start();
     return outcomes.all;
   }
 
@@ -226,8 +238,9 @@ export abstract class CoreClient extends ManyMethods {
     options: Options,
     onResult: Settle<T>,
     onError: Settle<Error>,
+    capture = this.settings.capture,
   ): KeyCall {
-    const bytesOf = this.settings.capture === 'all' ? captureBytes : toBytes;
+    const bytesOf = capture === 'all' ? captureBytes : toBytes;
     const keyBytes = bytesOf(key, 'key');
     const argument = value === '' ? emptyBytes : bytesOf(value, method.takes === 'member' ? 'member' : 'value');
     return new KeyCall(method, bucket, keyBytes, argument, options, this.timeoutOf(options), onResult, onError);
@@ -239,7 +252,11 @@ export abstract class CoreClient extends ManyMethods {
     return timeoutMs;
   }
 
-  private submit(call: Call, options: Abortable & { readonly [callOrder]?: CallOrder }): void {
+  private refuse(call: Call, error: Error): void {
+    call.fail(this.calls.repeats?.errorOf(call.requestName, error) ?? error);
+  }
+
+  private submit(call: Call, options: Abortable & { readonly [callOrder]?: CallOrder }, backlog?: BulkBacklog): void {
     const order = options[callOrder];
     if (order !== undefined) {
       call.writer = order.writer;
@@ -248,7 +265,9 @@ export abstract class CoreClient extends ManyMethods {
     }
     call.signal = options[abortSignal];
     call.traceparent = this.settings.traceparent?.();
-    if (!this.isClosing || isOfLease(call)) this.calls.submit(call);
-    else call.fail(this.calls.repeats?.errorOf(call.requestName, closedError()) ?? closedError());
+    if (this.isClosing && !isOfLease(call)) this.refuse(call, closedError());
+    else if (backlog !== undefined) backlog.add(call as KeyCall);
+    else if (this.backlogs.all.size > 0) this.backlogs.submit(call);
+    else this.calls.submit(call);
   }
 }

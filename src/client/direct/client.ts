@@ -8,6 +8,7 @@ const defaultMaxInFlight = 8192;
 export class Client extends RoutingClient {
   /** @internal */
   protected readonly calls: CallScheduler;
+  private closing: Promise<void> | undefined;
 
   /** @internal */
   constructor(deps: RoutingDeps, options: ConnectOptions, capture: Capture) {
@@ -18,6 +19,12 @@ export class Client extends RoutingClient {
       maxBulkInFlight: maxInFlight,
       writer: this.writer,
     });
+  }
+
+  override close(): Promise<void> {
+    this.beginClose();
+    this.closing ??= this.calls.finishWrites()?.then(() => super.close()) ?? super.close();
+    return this.closing;
   }
 }
 

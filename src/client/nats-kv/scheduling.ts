@@ -12,6 +12,22 @@ const schedulers = new WeakMap<NatsConnection, CallScheduler>();
 
 const dispatch = (turn: Turn): void => void new KeyTurn((Array.isArray(turn) ? turn : [turn]) as KvCall[]).run();
 
+/**
+ * Makes `drain` and `close` wait for the writes that the scheduler holds. A NATS client refuses requests from the moment
+ * that either is called, and has no event before it. A frozen object stays as it is.
+ */
+function finishWritesFirst(connection: NatsConnection, scheduler: CallScheduler): void {
+  for (const name of ['drain', 'close']) {
+    const method: unknown = Reflect.get(connection, name);
+    if (typeof method !== 'function') continue;
+    function value(this: unknown, ...given: unknown[]): unknown {
+      const end = (): unknown => Reflect.apply(method as () => unknown, this, given);
+      return scheduler.finishWrites()?.then(end) ?? end();
+    }
+    Reflect.defineProperty(connection, name, { value, writable: true, configurable: true });
+  }
+}
+
 function newScheduler({ connection, clock, random }: Requester): CallScheduler {
   const scheduler = new CallScheduler({
     clock,
@@ -26,6 +42,7 @@ function newScheduler({ connection, clock, random }: Requester): CallScheduler {
   // The NATS client itself fails the requests in flight.
   const close = (): void => scheduler.close();
   connection.closed?.().then(close, close);
+  finishWritesFirst(connection, scheduler);
   schedulers.set(connection, scheduler);
   return scheduler;
 }

@@ -17,7 +17,9 @@ import {
   takeWhile,
 } from '../../base/index.js';
 import {
+  digestOfValue,
   type MapBucket,
+  maxSessionReadBytes,
   type Operation,
   OperationKind,
   type OperationResult,
@@ -37,6 +39,8 @@ import { isUnlookedFor } from './unique/writes.js';
 
 /** More reads than this after the last write get a round of their own, because a shard keeps each logged result. */
 const maxLoggedTrailingReads = 16;
+/** Limits what a shard has to hash for the gets of one chain (see `ExpectedValue`). */
+const maxExpectedBytes = 1024 * 1024;
 /**
  * Without linked chains, each change between reading and writing costs a round trip. Once this share of a call's
  * timeout has passed, the remaining writes go first and the reads after them, so that a burst does not time out.
@@ -52,10 +56,21 @@ export type KeyBatchDeps = {
   readonly order: CallOrdering;
 };
 
+/** The large value of a put, which the gets behind it in a chain expect to find. */
+type ExpectedValue = { readonly value: Buffer; readonly digest: Buffer };
+
+/** Copies the value, because a borrowed one may change once its put has ended. */
+const expectedAfter = ({ method, value }: KeyCall): ExpectedValue | undefined =>
+  method.kind === OperationKind.Put && value.length > maxSessionReadBytes
+    ? { value: Buffer.from(value), digest: digestOfValue(value) }
+    : undefined;
+
 class Member extends RoutedCall {
   state: 'waiting' | 'chained' | 'alone' | 'ended' = 'waiting';
   /** A refusal in a chain, which the router handles when it is this call's turn. */
   refusal: RingraftError | undefined = undefined;
+  /** Applies only while it is chained. */
+  expected: ExpectedValue | undefined = undefined;
 
   constructor(
     private readonly batch: KeyBatch,
@@ -67,7 +82,8 @@ class Member extends RoutedCall {
 
   override succeed(_pending: PendingOperation, result: OperationResult): void {
     if (result.code === OrderRefusal.ReadTooLarge) this.batch.onReadTooLarge(this);
-    else this.resolve(result);
+    else if (this.expected === undefined || this.state !== 'chained' || !result.found) this.resolve(result);
+    else this.resolve({ ...result, value: Buffer.from(this.expected.value) });
   }
 
   override fail(pending: PendingOperation, error: RingraftError): void {
@@ -255,7 +271,19 @@ export class KeyBatch {
   private startChain(candidates: readonly Member[], bucket: MapBucket, isLinked: boolean): boolean {
     const { pipeline, router } = this.deps;
     const chain = new OperationChain(isLinked, (head, onFenced) => router.fence(head.sink as Member, head, onFenced));
+    let expectedBytes = 0;
+    let write: KeyCall | undefined;
+    let expected: ExpectedValue | undefined;
     for (const member of candidates) {
+      if (member.call.isWrite) {
+        write = member.call;
+        expected = undefined;
+      } else if (member.call.method.kind === OperationKind.Get) {
+        expected ??= write && expectedAfter(write);
+        member.expected = expected;
+        expectedBytes += expected?.value.length ?? 0;
+        if (expectedBytes > maxExpectedBytes) break;
+      }
       const pending = this.prepare(member, bucket, isLinked);
       if (pending === undefined) break;
       member.bucket = bucket;
@@ -269,12 +297,15 @@ export class KeyBatch {
 
   private prepare(member: Member, bucket: MapBucket, isLinked: boolean): PendingOperation | undefined {
     const { router, submitter, order } = this.deps;
-    const { call, needsFence, refusal } = member;
-    const isLogged = call.isWrite ? !call.method.isOfLease : this.logsReads && isLoggable(call);
+    const { call, needsFence, refusal, expected } = member;
+    const isLogged = call.isWrite
+      ? !call.method.isOfLease
+      : (this.logsReads || expected !== undefined) && isLoggable(call);
     if (!isLogged || refusal !== undefined || (isLinked && (needsFence || !order.covers(call)))) return undefined;
     try {
       const operation = router.operationOf(call, bucket);
       if (!call.isWrite) turnIntoLoggedRead(operation, call, bucket);
+      if (expected !== undefined) operation.expectedValue = expected.digest;
       order.stamp(operation, call);
       return submitter.prepare(operation, call, member, false);
     } catch {

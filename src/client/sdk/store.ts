@@ -127,8 +127,8 @@ export class Store {
   }
 
   /**
-   * Closes the connection. Calls in flight fail with CLOSED. A lock or lease that is still held has its `signal` aborted,
-   * and expires after its TTL.
+   * Closes the connection. Writes that had to wait, for example for their key, first get up to 2 s to finish. Calls that
+   * are then in flight fail with CLOSED. A lock or lease that is still held has its `signal` aborted, and expires after its TTL.
    */
   close(): Promise<void> {
     return this.parts.close();

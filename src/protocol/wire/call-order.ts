@@ -1,4 +1,5 @@
 /** What a shard needs to keep one client's calls on a key in order (docs/internals/protocol.md, "Call order"). */
+import { createHash } from 'node:crypto';
 import { OperationKind } from './operations.js';
 
 /** Result codes that only operations with a `callSequence` get. They never reach an application. */
@@ -16,6 +17,12 @@ export const isOrderRefusal = (code: number): boolean =>
 
 export const isLoggedRead = (kind: OperationKind): boolean =>
   kind === OperationKind.LoggedGet || kind === OperationKind.LoggedExists;
+
+/** The largest value of a logged read in a session. Sessions are in memory, whereas request ids are on disk. */
+export const maxSessionReadBytes = 4096;
+
+/** The `expectedValue` of a logged get whose client has the value already, so that the shard need not remember it. */
+export const digestOfValue = (value: Buffer): Buffer => createHash('sha256').update(value).digest();
 
 const writerBytes = 6;
 

@@ -103,8 +103,8 @@ export type TransactionStep = {
   readonly branch: Branch;
   readonly attempts: readonly Buffer[];
   readonly maxJsonBytes: number;
-  readonly thenDigest?: number;
-  readonly elseDigest?: number;
+  readonly thenDigest?: Buffer;
+  readonly elseDigest?: Buffer;
 };
 
 export type TransactionAnswer = {
@@ -118,7 +118,7 @@ export type TransactionAnswer = {
   readonly timeMs: number;
   readonly expiresAtMs: number;
   /** The digest of `branch` in the step that made the decision. */
-  readonly digest?: number;
+  readonly digest?: Buffer;
 };
 
 /** The write that a branch will apply to a locked key. */

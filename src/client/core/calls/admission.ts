@@ -151,7 +151,7 @@ export class Admission {
     call.lane = undefined;
     lane.inFlight--;
     lane.listIfReady();
-    if (--pool.inFlight === 0) pool.link.reset();
+    if (--pool.inFlight === 0) pool.link.reset(!hasSucceeded);
     if (pool.admitted.has(call)) pool.admitted.remove(call);
     // A sample suffices, and saves reading the clock.
     if (!hasSucceeded || this.releases++ % 16 !== 0) return;

@@ -66,6 +66,8 @@ export abstract class Call {
   /** The position in the list of calls that wait, or in that of admitted calls. */
   slot = -1;
   admittedMs = 0;
+  /** Whether `HeldWrites` counts it. */
+  isHeldWrite = false;
   /** The lane of `Admission` in which it occupies a slot. */
   lane: unknown = undefined;
 

@@ -11,6 +11,13 @@ export type KeyEntry<Self> = {
 
 const minSlots = 1024;
 
+/** FNV-1a, folded to a small integer. */
+export function hashOfBytes(seed: number, bytes: Buffer, start: number, end: number): number {
+  let hash = seed | 0;
+  for (let at = start; at < end; at++) hash = Math.imul(hash ^ (bytes[at] as number), 0x01000193);
+  return (hash ^ (hash >>> 15)) & 0x3fffffff;
+}
+
 export class KeyTable<Entry extends KeyEntry<Entry>> {
   size = 0;
   private slots = new Array<Entry | undefined>(minSlots).fill(undefined);
@@ -18,11 +25,8 @@ export class KeyTable<Entry extends KeyEntry<Entry>> {
   /** A random `seed` keeps users' keys from colliding by design. */
   constructor(private readonly seed: number) {}
 
-  /** FNV-1a, folded to a small integer. */
   hashOf(key: Buffer): number {
-    let hash = this.seed | 0;
-    for (let at = 0; at < key.length; at++) hash = Math.imul(hash ^ (key[at] as number), 0x01000193);
-    return (hash ^ (hash >>> 15)) & 0x3fffffff;
+    return hashOfBytes(this.seed, key, 0, key.length);
   }
 
   find(bucket: string, key: Buffer, hash: number): Entry | undefined {

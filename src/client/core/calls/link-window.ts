@@ -5,6 +5,9 @@
 import type { Clock } from '../../../base/index.js';
 import { LinkEstimate, minWindowBytes } from './link-estimate.js';
 
+/** A server that has confirmed nothing for this long, while calls failed, is frozen and not just behind a slow link. */
+const frozenAfterMs = 4000;
+
 export class LinkWindow {
   private windowBytes = minWindowBytes;
   private unconfirmedBytes = 0;
@@ -17,6 +20,10 @@ export class LinkWindow {
   private confirmation: Promise<void> | undefined;
   /** The last calls ended without a connection. Until it returns, a limit would only make a bulk call fail slowly. */
   private isDown = false;
+  /** Likewise, until the server confirms anything. */
+  private isFrozen = false;
+  /** When the oldest unanswered confirmation was requested. */
+  private silentSinceMs: number | undefined;
 
   constructor(
     private readonly clock: Clock,
@@ -26,7 +33,7 @@ export class LinkWindow {
   ) {}
 
   get isOpen(): boolean {
-    return this.unconfirmedBytes < this.windowBytes || (this.isDown && !this.isConnected());
+    return this.unconfirmedBytes < this.windowBytes || this.isFrozen || (this.isDown && !this.isConnected());
   }
 
   add(bytes: number, nowMs: number): void {
@@ -36,9 +43,11 @@ export class LinkWindow {
   }
 
   /** Called when no call is in flight. A server that confirms nothing must not keep calls from starting and failing. */
-  reset(): void {
+  reset(hasFailed: boolean): void {
     if (this.confirmation !== undefined && this.unconfirmedBytes < this.windowBytes) return;
     this.isDown = this.confirmation !== undefined && !this.isConnected();
+    if (hasFailed && this.silentSinceMs !== undefined)
+      this.isFrozen = this.clock.nowMs() - this.silentSinceMs >= frozenAfterMs;
     this.unconfirmedBytes = 0;
     this.confirmation = undefined;
   }
@@ -47,7 +56,10 @@ export class LinkWindow {
     const bytes = this.unconfirmedBytes;
     const confirmation = this.flush();
     this.confirmation = confirmation;
+    this.silentSinceMs ??= startMs;
     const end = (isMeasured: boolean): void => {
+      this.silentSinceMs = undefined;
+      this.isFrozen = false;
       if (this.confirmation !== confirmation) return;
       const nowMs = this.clock.nowMs();
       const ms = nowMs - this.sinceMs;

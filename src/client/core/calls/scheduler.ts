@@ -22,6 +22,7 @@ import { AbandonedWrites } from './abandoned-writes.js';
 import { abortedError, SignalListeners } from './aborts.js';
 import { Admission, type AdmissionDeps, bytesOf, type Lane } from './admission.js';
 import { type Call, type CallOwner, CallState, type Turn } from './call.js';
+import { HeldWrites } from './held-writes.js';
 import { KeyQueues } from './key-queues.js';
 import { RepeatedWrites } from './repeated-writes.js';
 import { StaleReads } from './stale-reads.js';
@@ -41,6 +42,7 @@ export class CallScheduler implements CallOwner {
   private readonly admission: Admission;
   private readonly abandoned = new AbandonedWrites();
   readonly repeats = new RepeatedWrites();
+  private readonly heldWrites = new HeldWrites();
   private readonly signals = new SignalListeners((signal, calls) => this.abort(signal, calls));
   private readonly staleReads = new StaleReads(
     (read, sinceMs) => this.keys.isStuck(read, sinceMs),
@@ -95,8 +97,10 @@ export class CallScheduler implements CallOwner {
     this.submitted = undefined;
     this.freeLane = undefined;
     if (call.state === CallState.Queued && call.mayBeStale) this.staleReads.add(call, nowMs);
-    if (lane === undefined) this.listOf(call).add(call);
-    else {
+    if (lane === undefined) {
+      this.listOf(call).add(call);
+      this.heldWrites.add(call);
+    } else {
       this.isBusy = true;
       this.start(call, nowMs);
       this.dispatch(lane, call, call, nowMs);
@@ -120,6 +124,7 @@ export class CallScheduler implements CallOwner {
     this.keys.remove(call);
     call.state = CallState.Settled;
     this.staleReads.onSettled(call);
+    this.heldWrites.onSettled(call);
     this.run();
   }
 
@@ -139,6 +144,11 @@ export class CallScheduler implements CallOwner {
 
   hasSuccessor(call: Call): boolean {
     return this.keys.hasSuccessor(call);
+  }
+
+  /** What to wait for before the connection is closed, if anything (see `HeldWrites`). */
+  finishWrites(): Promise<void> | undefined {
+    return this.heldWrites.untilEnded(this.deps.clock);
   }
 
   /** Fails the calls that wait. The transport fails those that it has. */

@@ -23,15 +23,21 @@ type Requested = { readonly bucket: string; readonly request: TransactionRequest
 
 type Digests = NonNullable<KnownTransaction['digests']>;
 
-/** Values are left out, because a retry may have a newer timestamp in them. The digest is stored: never change it. */
-function digestOf(bucket: string, branch: readonly TransactionWork[] = []): number {
-  if (branch.length === 0) return 1;
-  const hash = createHash('sha256');
-  for (const work of branch) {
-    const key = keyBytes(work.key);
-    hash.update(`${work.op} ${work.bucket ?? bucket} ${key.length} `).update(key);
+const digestBytesPerOperation = 4;
+
+/**
+ * Each operation has bytes of its own, because a retry may drop trailing ones. Values are left out, because a retry may
+ * have a newer timestamp in them. The digest is stored: never change it.
+ */
+function digestOf(bucket: string, branch: readonly TransactionWork[] = []): Buffer {
+  const digest = Buffer.allocUnsafe(digestBytesPerOperation * branch.length);
+  for (const [place, work] of branch.entries()) {
+    const hash = createHash('sha256')
+      .update(`${work.op} ${work.bucket ?? bucket} `)
+      .update(keyBytes(work.key));
+    hash.digest().copy(digest, digestBytesPerOperation * place, 0, digestBytesPerOperation);
   }
-  return hash.digest().readUIntBE(0, 6);
+  return digest;
 }
 
 export const digestsOf = ({ bucket, request }: Requested): Digests => ({
@@ -81,7 +87,8 @@ export function transactionResultOf(
   // The shard has recorded the outcome of a single write under this request id.
   if (branch === Branch.None) throw new RingraftError('BAD_REQUEST', 'the request id was that of a single write');
   const succeeded = branch === Branch.Then;
-  if (digest && digests && digest !== (succeeded ? digests.thenDigest : digests.elseDigest)) throw ofAnother();
+  const own = succeeded ? digests?.thenDigest : digests?.elseDigest;
+  if (digest?.length && own?.equals(digest.subarray(0, own.length)) === false) throw ofAnother();
   const asked = (succeeded ? request.do : request.else) ?? [];
   if (status === TransactionStatus.Impossible) {
     const [impossible] = outcomes as readonly [OperationOutcome];

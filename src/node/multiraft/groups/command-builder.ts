@@ -13,6 +13,7 @@ import {
   type CommandBatch,
   CommandKind,
   encodeCommandBatch,
+  maxSessionReadBytes,
   OperationKind,
   type SessionReference,
 } from '../../../protocol/wire/index.js';
@@ -21,8 +22,6 @@ import { type PendingOperation, writerOf } from './pending.js';
 
 const commandOverheadBytes = 48;
 const callOrderBytes = 16;
-/** The largest value of a logged read in a session. Sessions are in memory, whereas request ids are on disk. */
-export const maxSessionReadBytes = 4096;
 
 const commandKinds = {
   [OperationKind.Put]: CommandKind.Put,

@@ -273,7 +273,7 @@ const answered = (
   attempt: Buffer,
   branch: Branch = Branch.None,
   outcomes = noOutcomes,
-  digest = 0,
+  digest: Buffer = emptyBytes,
 ): Outcome =>
   outcomeOf({
     status,

@@ -103,7 +103,7 @@ test('close leaves no timer', async (t) => {
   const { armed } = clock;
   bus.filter = () => false;
   const outcomes = [incr('a'), incr('a')];
-  await client.close();
+  await clock.until(client.close());
   t.deepEqual([await Promise.all(outcomes), clock.armed], [['CLOSED unknown', 'CLOSED no'], armed]);
 });
 
@@ -222,4 +222,11 @@ test('the reason for an error comes from its fields, and from its message only i
     });
   }
   t.is(errorOf({ code: 'NOT_UNIQUE', message: 'another key has the same email (a@b)' }, 'b').fields.index, 'email');
+});
+
+test('a lost read is sent again although a write without a request id follows it', async (t) => {
+  const { bus, client, incr, all } = await begin();
+  let count = 0;
+  bus.filter = ({ subject }) => !subject.startsWith('kv.') || ++count !== 2;
+  t.deepEqual(await all([incr('a'), outcomeOf(client.get('default', 'a')), incr('a')]), ['done', 'done', 'done']);
 });

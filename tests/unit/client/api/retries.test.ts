@@ -159,7 +159,7 @@ test('a JetStream acknowledgement is not taken for a response, and the stream is
 test('closing the client reports which calls may have happened, and leaks nothing', async (t) => {
   const { clock, bus, client, answer } = alone({ maxInFlight: 2, ownsBus: true });
   answer(() => {});
-  const outcomes = [client.put('default', 'k', 'v'), client.get('default', 'j'), client.put('default', 'late', 'v')];
+  const outcomes = [client.put('default', 'k', 'v'), client.get('default', 'j'), client.put('default', 'k', 'late')];
   const settled = Promise.allSettled(outcomes);
   await clock.advance(50);
   const closing = client.close();

@@ -75,7 +75,7 @@ for (const isOfNode of [false, true]) {
     const keys = Array.from({ length: 2.2 * maxSpan }, (_, at) => Buffer.from(`k${at}`));
     for (const key of keys.filter(isDown)) client.put('default', key, 'v').catch(() => {});
     await t.notThrowsAsync(clock.until(client.put('default', keys.find((key) => !isDown(key)) ?? '', 'v'), 100));
-    await client.close();
+    await clock.until(client.close());
   });
 }
 

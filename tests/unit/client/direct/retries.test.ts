@@ -391,7 +391,7 @@ test('close rejects what is in flight and says whether it may have happened', as
   const { clock, bus, cluster, client } = await startFixture({ shards: 1, maxInFlight: 2, ownsBus: true });
   cluster.script = () => 'lost';
   const sent = [client.put('default', 'a', 'v'), client.get('default', 'b')];
-  const waiting = [client.put('default', 'c', 'v'), client.putMany('default', [['d', 'v']])];
+  const waiting = [client.put('default', 'a', 'w'), client.putMany('default', [['d', 'v']])];
   const settled = Promise.allSettled([...sent, ...waiting]);
   await clock.advance(5);
   await clock.until(client.close());

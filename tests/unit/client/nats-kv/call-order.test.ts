@@ -195,7 +195,8 @@ test('a closed connection ends every call and timer', async (t) => {
   const kv = nats.bucket();
   nats.fate = () => lost;
   const calls = [kv.put('k', '1'), kv.put('k', '2')];
-  nats.close();
+  // The connection ends by itself, as after its last attempt to reconnect.
+  Connection.prototype.close.call(nats);
   t.deepEqual(await nats.outcomes([...calls, kv.get('k')]), ['closed', 'CLOSED no', 'refused by the NATS client']);
   t.is(nats.clock.armed, 0);
 });
@@ -215,4 +216,18 @@ test('below level 16 a few calls keep their order, and the last put of a burst p
   await nats.clock.advance(10_000);
   await putAll(1);
   t.truthy(nats.writes.at(-1)?.headers[orderHeader], 'an upgrade is noticed');
+});
+
+test('drain and close let the writes that wait for their key go first, but not for ever', async (t) => {
+  for (const method of ['drain', 'close'] as const) {
+    for (const delayMs of [5, lost]) {
+      const nats = Object.assign(new Connection(), { drain: Connection.prototype.close });
+      const bucket = nats.bucket();
+      nats.fate = () => delayMs;
+      const puts = numbers(10).map((value) => bucket.put('k', value));
+      await nats.outcomes([...puts, Promise.resolve(nats[method]())]);
+      t.deepEqual(nats.applied, delayMs === lost ? [] : numbers(10));
+      t.true(nats.isClosed() && nats.clock.nowMs() < 3000);
+    }
+  }
 });

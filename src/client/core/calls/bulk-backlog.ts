@@ -1,0 +1,119 @@
+/**
+ * Holds the calls of large bulk groups in packed form, and submits them as earlier ones end. Half a million queued call
+ * objects would take hundreds of megabytes, and creating them would block the event loop for seconds.
+ *
+ * Invariant: before any call is submitted, so are all earlier calls on its keys that a backlog holds.
+ */
+import type { BulkOutcomes } from '../bulk-outcomes.js';
+import { KeyCall } from '../key-call.js';
+import { abortedError } from './aborts.js';
+import { accessesOf, type Call, type KeyAccess } from './call.js';
+import { PackedPairs } from './packed-pairs.js';
+
+/** A bulk group has up to this many submitted calls. It exceeds the default limits on calls in flight. */
+export const maxSubmittedInBulk = 10_000;
+
+/** The backlogs of one client, oldest first. */
+export class BulkBacklogs {
+  readonly all = new Set<BulkBacklog>();
+
+  constructor(
+    private readonly send: (call: Call) => void,
+    /** Fails a call that was never submitted. */
+    readonly refuse: (call: Call, error: Error) => void,
+  ) {}
+
+  /** `source` is the backlog from which the call comes, if any. */
+  submit(call: Call, source?: BulkBacklog): void {
+    for (const backlog of this.all) {
+      if (backlog === source) break;
+      for (const access of accessesOf(call)) backlog.submitCallsOn(access);
+    }
+    this.send(call);
+  }
+}
+
+export class BulkBacklog {
+  private readonly pairs: PackedPairs;
+  /** For each position that is still held, a call that differs from its own only in key and value. */
+  private readonly templates: (KeyCall | undefined)[];
+  private lastTemplate: KeyCall | undefined;
+  private next = 0;
+  private unsettled = 0;
+  private isScheduled = false;
+  private abortError: Error | undefined;
+
+  constructor(
+    private readonly backlogs: BulkBacklogs,
+    private readonly outcomes: Pick<BulkOutcomes<never>, 'onResult' | 'onError'>,
+    count: number,
+  ) {
+    this.pairs = new PackedPairs(count);
+    this.templates = new Array(count);
+  }
+
+  /** Copies the key and the value. */
+  add(call: KeyCall): void {
+    const last = this.lastTemplate;
+    if (last?.method !== call.method || last.options !== call.options) this.lastTemplate = call;
+    this.templates[call.index] = this.lastTemplate;
+    this.pairs.set(call.index, call.key, call.value);
+  }
+
+  start(): void {
+    this.backlogs.all.add(this);
+    this.refill();
+  }
+
+  submitCallsOn({ bucket, key }: KeyAccess): void {
+    if (bucket === this.lastTemplate?.bucket) for (const at of this.pairs.takePositionsOf(key)) this.submit(at);
+  }
+
+  /** Fails the calls that it still holds. */
+  fail(error: Error): void {
+    this.backlogs.all.delete(this);
+    while (this.next < this.templates.length) this.submit(this.next++, error);
+  }
+
+  private readonly refill = (): void => {
+    while (this.next < this.templates.length && this.unsettled < maxSubmittedInBulk) this.submit(this.next++);
+    this.isScheduled = false;
+    if (this.next === this.templates.length) this.backlogs.all.delete(this);
+  };
+
+  private submit(at: number, closeError?: Error): void {
+    const template = this.templates[at];
+    if (template === undefined) return;
+    this.templates[at] = undefined;
+    const { method, bucket, options, timeoutMs, signal } = template;
+    if (signal?.aborted) this.abortError ??= abortedError(signal, 'no');
+    const error = signal?.aborted ? this.abortError : closeError;
+    const { pairs, onResult, onError } = this;
+    const call = new KeyCall(method, bucket, pairs.keyAt(at), pairs.valueAt(at), options, timeoutMs, onResult, onError);
+    call.index = at;
+    call.bulk = template.bulk;
+    call.signal = signal;
+    call.traceparent = template.traceparent;
+    this.unsettled++;
+    if (error === undefined) this.backlogs.submit(call, this);
+    else this.backlogs.refuse(call, error);
+  }
+
+  private readonly onResult = (result: never, at: number): void => {
+    this.outcomes.onResult(result, at);
+    this.onSettled();
+  };
+
+  private readonly onError = (error: Error, at: number): void => {
+    this.outcomes.onError(error, at);
+    this.onSettled();
+  };
+
+  /** The refill waits, because the scheduler has yet to learn that the call has ended. */
+  private onSettled(): void {
+    this.unsettled--;
+    if (this.isScheduled) return;
+    this.isScheduled = true;
+    void Promise.resolve().then(this.refill);
+  }
+}

@@ -8,6 +8,28 @@ export const emptyBytes: Buffer = Buffer.alloc(0);
 export const asBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
+/** Up to this length a loop is faster than a call of native code. */
+export const shortBytes = 32;
+
+/** Like `Buffer.from`, but faster for short ASCII text, as most keys are. */
+export function utf8Bytes(text: string): Buffer {
+  if (text.length > shortBytes) return Buffer.from(text);
+  const bytes = Buffer.allocUnsafe(text.length);
+  for (let at = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at);
+    if (code > 0x7f) return Buffer.from(text);
+    bytes[at] = code;
+  }
+  return bytes;
+}
+
+/** Like `Buffer.from`, without the cost of its search for the right overload. */
+export function copyOfBytes(bytes: Uint8Array): Buffer {
+  const copy = Buffer.allocUnsafe(bytes.length);
+  if (bytes.length > 0) copy.set(bytes);
+  return copy;
+}
+
 /** Returns a string with one character per byte, for use as a `Map` key. It is not for display. */
 export const mapKey = (bytes: Buffer): string => bytes.toString('latin1');
 

@@ -1,5 +1,5 @@
 /** Copies a call's arguments, because the caller may reuse its buffers and objects as soon as the call has returned. */
-import { asBuffer, emptyBytes, ownOptions } from '../../base/index.js';
+import { asBuffer, copyOfBytes, emptyBytes, ownOptions } from '../../base/index.js';
 import { toBytes } from './operation-builder.js';
 import type { TransactionRequest } from './transactions/types.js';
 import type { Key } from './types.js';
@@ -13,7 +13,7 @@ export type Capture = 'all' | 'allButBytes' | 'nothing';
 export function captureBytes(given: Key, what: string): Buffer {
   if (given === '') return emptyBytes;
   const bytes = toBytes(given, what);
-  return typeof given === 'string' ? bytes : Buffer.from(bytes);
+  return typeof given === 'string' ? bytes : copyOfBytes(bytes);
 }
 
 /** Copies an object and the byte arrays among its properties. */

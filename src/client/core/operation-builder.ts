@@ -1,6 +1,14 @@
 /** Validates a caller's arguments and builds the wire operation. */
 import { createHash } from 'node:crypto';
-import { asBuffer, type BucketId, described, emptyBytes, RingraftError, storedKeyIn } from '../../base/index.js';
+import {
+  asBuffer,
+  type BucketId,
+  described,
+  emptyBytes,
+  RingraftError,
+  storedKeyIn,
+  utf8Bytes,
+} from '../../base/index.js';
 import {
   ConditionKind,
   decodeLease,
@@ -32,7 +40,7 @@ export function checkWellFormed(name: string, what: string): void {
 /** `what` is the noun for messages. Text other than a value must be well-formed. */
 export function toBytes(given: Key, what: string): Buffer {
   if (typeof given === 'string') {
-    const bytes = Buffer.from(given);
+    const bytes = utf8Bytes(given);
     if (bytes.length !== given.length && !what.startsWith('value')) checkWellFormed(given, what);
     return bytes;
   }

@@ -20,7 +20,6 @@ import type {
   KeyClient,
   KeyFacts,
   PutResult,
-  ReadOptions,
   TouchResult,
   WriteOptions,
 } from '../core/index.js';
@@ -88,33 +87,28 @@ export class Bucket<Read, Write = Read, Key = string> {
     this.codecs = new Codecs(name, parts.keyCodec, parts.valueCodec);
   }
 
-  private read<T>(
-    options: VersionOptions | undefined,
-    ask: (asked: ReadOptions) => Promise<T>,
-    kinds = known.get,
-  ): Promise<T> {
-    return ask(readOptionsOf(options, kinds));
-  }
-
-  /** `kinds` is the options that this write accepts. */
+  /** `kinds` is the options that this write accepts. It never throws, so a hot caller need not be `async`. */
   private write<T>(
     options: (PutOptions<Write> & PurgeOptions) | undefined,
     kinds: KnownOptions,
     ask: (asked: WriteOptions) => Promise<T>,
   ): Promise<T> {
-    const asked = writeOptionsOf(options, kinds, this.parts.valueCodec.encode);
-    const written = ask(asked);
-    const { requestId } = asked;
-    if (requestId === undefined) return written;
-    return written.catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
+    try {
+      const asked = writeOptionsOf(options, kinds, this.parts.valueCodec.encode);
+      const written = ask(asked);
+      const { requestId } = asked;
+      if (requestId === undefined) return written;
+      return written.catch((error: unknown) => Promise.reject(underRequestId(error, requestId)));
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /**
    * Reads a key; undefined if it does not exist. Rejects with NOT_FOUND if the requested `revision` is not retained.
    */
   async get(key: Key, options?: VersionOptions): Promise<Entry<Read, Key> | undefined> {
-    const ask = (asked: ReadOptions) => this.parts.keys.get(this.name, this.keyBytes(key), asked);
-    const found = await this.read(options, ask, known.versions);
+    const found = await this.parts.keys.get(this.name, this.keyBytes(key), readOptionsOf(options, known.versions));
     return found === undefined ? undefined : this.entryOf(key, found);
   }
 
@@ -123,8 +117,7 @@ export class Bucket<Read, Write = Read, Key = string> {
    * bucket's `history` setting determines how many are kept.
    */
   async history(key: Key, options?: VersionOptions): Promise<History<Read> | undefined> {
-    const ask = (asked: ReadOptions) => this.parts.keys.history(this.name, this.keyBytes(key), asked);
-    const found = await this.read(options, ask, known.versions);
+    const found = await this.parts.keys.history(this.name, this.keyBytes(key), readOptionsOf(options, known.versions));
     if (found === undefined) return undefined;
     const { versions, more: _more, ...facts } = found;
     const shown = ({ op, value }: KeptVersion) => (op === 'put' ? this.valueOf(key, value) : undefined);
@@ -151,7 +144,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     checkList(wanted);
     const given = [...wanted];
     const keys = given.map((key) => this.keyBytes(key));
-    const outcomes = await this.read(options, (asked) => this.parts.keys.getMany(this.name, keys, asked));
+    const outcomes = await this.parts.keys.getMany(this.name, keys, readOptionsOf(options));
     return outcomes.map((outcome, at) => {
       if (!outcome.ok) throw outcome.error;
       const { result } = outcome;
@@ -161,11 +154,11 @@ export class Bucket<Read, Write = Read, Key = string> {
 
   /** Reads a key's metadata without its value; undefined if the key does not exist. */
   async exists(key: Key, options?: GetOptions): Promise<KeyFacts | undefined> {
-    return this.read(options, (asked) => this.parts.keys.exists(this.name, this.keyBytes(key), asked));
+    return this.parts.keys.exists(this.name, this.keyBytes(key), readOptionsOf(options));
   }
 
   /** Writes a value. It does not keep the key's earlier TTL, unless `keepTtl` is set. */
-  async put(key: Key, value: Write, options?: PutOptions<Write>): Promise<PutResult> {
+  put(key: Key, value: Write, options?: PutOptions<Write>): Promise<PutResult> {
     return this.write(options, known.store, (asked) => this.storeValue(key, value, asked));
   }
 
@@ -200,7 +193,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     const parts: UpdateParts<Read, Write, Key> = {
       timeoutMs: this.parts.timeoutMs,
       clock: this.parts.lifetime ?? systemClock,
-      lookUp: async (read) => this.read(read, (asked) => keys.lookUp(this.name, keyBytes, asked)),
+      lookUp: async (read) => keys.lookUp(this.name, keyBytes, readOptionsOf(read)),
       decode: (item) => this.entryOf(key, item),
       put: async (value, write) =>
         this.write(write, known.store, (asked) => keys.put(this.name, keyBytes, valueCodec.encode(value), asked)),
@@ -271,15 +264,18 @@ export class Bucket<Read, Write = Read, Key = string> {
   /** Whether a member is in a set. */
   async contains(key: Key, member: Write, options?: GetOptions): Promise<boolean> {
     const { keys, valueCodec } = this.parts;
-    const { found } = await this.read(options, (asked) =>
-      keys.contains(this.name, this.keyBytes(key), valueCodec.encode(member), asked),
+    const { found } = await keys.contains(
+      this.name,
+      this.keyBytes(key),
+      valueCodec.encode(member),
+      readOptionsOf(options),
     );
     return found;
   }
 
   /** All members of a set; empty if the key does not exist. */
   async members(key: Key, options?: GetOptions): Promise<Members<Read>> {
-    const found = await this.read(options, (asked) => this.parts.keys.members(this.name, this.keyBytes(key), asked));
+    const found = await this.parts.keys.members(this.name, this.keyBytes(key), readOptionsOf(options));
     return { ...found, members: found.members.map((member) => this.valueOf(key, member)) };
   }
 
@@ -483,7 +479,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   /** The value of the election's current leader; undefined if there is no leader. */
   async leaderOf(name: string, options?: GetOptions): Promise<Read | undefined> {
     const key = leaderKey(name);
-    const found = await this.read(options, (asked) => this.parts.keys.get(this.name, key, asked));
+    const found = await this.parts.keys.get(this.name, key, readOptionsOf(options));
     return found === undefined ? undefined : this.parts.valueCodec.decode(found.value);
   }
 

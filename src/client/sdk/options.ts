@@ -22,6 +22,7 @@ import {
   type FindOptions,
   filtering,
   type Key,
+  noOptions,
   type ReadOptions,
   resumedAfter,
   type ScanOptions,
@@ -311,10 +312,8 @@ type Given = CallOptions &
   Omit<Conditions<unknown>, 'ifValue'>;
 
 /** The shared options object of all calls without options. */
-const none: ReadOptions & WriteOptions = Object.freeze({});
-
 export function readOptionsOf(options: VersionOptions | undefined, kinds = known.get): ReadOptions {
-  if (options === undefined) return none;
+  if (options === undefined) return noOptions;
   return translated(checkedOptions(options, kinds));
 }
 
@@ -323,7 +322,7 @@ export function writeOptionsOf<Value>(
   kinds: KnownOptions,
   encode: (value: Value) => Key,
 ): WriteOptions {
-  if (options === undefined) return none;
+  if (options === undefined) return noOptions;
   const { ifValue, ...others } = checkedOptions(options, kinds);
   if (ifValue === undefined) return translated(others);
   return { ...translated(others), ifValue: toBytes(encode(ifValue), 'value of ifValue') };

@@ -6,7 +6,7 @@
  * format: changing it, the seed or the tag rule loses data.
  */
 import xxhash from 'xxhash-wasm';
-import { assert } from '../../base/index.js';
+import { assert, shortBytes } from '../../base/index.js';
 
 /** Number of positions on the ring. */
 export const ringSize = 0x1_0000_0000;
@@ -25,12 +25,18 @@ export async function initHash(): Promise<void> {
   xxh64 = h64Raw;
 }
 
+function openingBraceIn(key: Buffer): number {
+  if (key.length > shortBytes) return key.indexOf(openingBrace);
+  for (let at = 0; at < key.length; at++) if (key[at] === openingBrace) return at;
+  return -1;
+}
+
 /**
  * Returns the bytes that determine a key's position: its hash tag, which is the text between the first `{` and the next
  * `}`, or the whole key if there is no tag or it is empty. So `{user1}/name` and `{user1}/mail` share a shard.
  */
 export function placementBytes(key: Buffer): Buffer {
-  const open = key.indexOf(openingBrace);
+  const open = openingBraceIn(key);
   if (open < 0) return key;
   const close = key.indexOf(closingBrace, open + 1);
   return close > open + 1 ? key.subarray(open + 1, close) : key;

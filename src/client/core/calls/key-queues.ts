@@ -98,7 +98,8 @@ export class KeyQueues {
     }
     const queue = this.queueOf(access);
     call.queues = queue;
-    if (queue.head !== undefined || !queue.permits(access.isWrite)) this.enqueue(queue, call);
+    const awaitsAdvance = queue.active === 0 && queue.waiting !== undefined;
+    if (awaitsAdvance || queue.head !== undefined || !queue.permits(access.isWrite)) this.enqueue(queue, call);
     else this.startAlone(queue, call, access.isWrite);
   }
 

@@ -27,10 +27,14 @@ import { KeyQueues } from './key-queues.js';
 import { RepeatedWrites } from './repeated-writes.js';
 import { StaleReads } from './stale-reads.js';
 
+const minGatheringCalls = 16;
+
 export type SchedulerDeps = AdmissionDeps & {
   readonly random: Random;
   /** Random if absent. */
   readonly writer?: number;
+  /** Whether a call that could start may wait for the end of the event loop's turn. */
+  readonly gathersCalls?: boolean;
   /** Must not throw, and must settle each call by its deadline. */
   readonly dispatch: (turn: Turn) => void;
 };
@@ -56,6 +60,7 @@ export class CallScheduler implements CallOwner {
   private submitted: Call | undefined;
   private freeLane: Lane | undefined;
   private isBusy = false;
+  private isGathering = false;
   private isClosed = false;
 
   constructor(private readonly deps: SchedulerDeps) {
@@ -125,6 +130,7 @@ export class CallScheduler implements CallOwner {
     call.state = CallState.Settled;
     this.staleReads.onSettled(call);
     this.heldWrites.onSettled(call);
+    if (this.keys.needsAdvance) this.gatherIfBusy();
     this.run();
   }
 
@@ -178,11 +184,24 @@ export class CallScheduler implements CallOwner {
     return this.waiting.size + this.waitingInBulk.size === 0 && this.staleReads.isEmpty;
   }
 
+  /**
+   * Responses make a busy program issue new calls. A contended key waits for them until the end of this turn of the event
+   * loop, because a call that just misses the key's batch waits a whole round trip.
+   */
+  private gatherIfBusy(): void {
+    if (this.isGathering || !this.deps.gathersCalls || this.admission.inFlight < minGatheringCalls) return;
+    this.isGathering = true;
+    this.deps.clock.defer(() => {
+      this.isGathering = false;
+      this.run();
+    });
+  }
+
   /** Dispatches all that may be dispatched. */
   private run(): void {
     if (this.isBusy || (this.isIdle && !this.keys.needsAdvance && !this.admission.hasTurns)) return;
     this.isBusy = true;
-    do this.keys.advance();
+    do if (!this.isGathering) this.keys.advance();
     while (this.admission.admitNext(this.admit));
     this.isBusy = false;
     if (this.timer !== undefined || this.isClosed || this.isIdle) return;

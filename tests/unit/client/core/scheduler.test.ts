@@ -24,6 +24,20 @@ test('reads of a key overlap, later calls follow in one batch, and other keys do
   t.deepEqual(client.calls.counts, idle);
 });
 
+test('in a busy client, the calls that responses cause join the next batch of their key', async (t) => {
+  const client = new ScriptedClient();
+  const others = () => named('other', 20).map((key) => client.get('b', key));
+  void [client.incr('b', 'k'), client.incr('b', 'k'), others()];
+  client.round();
+  void client.get('b', 'k');
+  await client.clock.advance(0);
+  void others();
+  t.is(client.round()[0], 'incr k, get k');
+  void [client.incr('b', 'k'), client.incr('b', 'k')];
+  await client.clock.advance(0);
+  t.deepEqual([client.round(), client.calls.counts], [['incr k, incr k'], idle]);
+});
+
 test('transactions that only compare a common key overlap', (t) => {
   const client = new ScriptedClient();
   for (const key of ['x', 'y'])

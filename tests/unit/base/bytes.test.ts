@@ -3,7 +3,7 @@
  * byte values at which a carry or a range end can go wrong.
  */
 import test from '#ava';
-import { keyAfter, prefixEnd } from '../../../src/base/index.js';
+import { keyAfter, prefixEnd, utf8Bytes } from '../../../src/base/index.js';
 
 const bytes = [0x00, 0x01, 0xfe, 0xff];
 const longer = (keys: readonly Buffer[]): Buffer[] =>
@@ -27,5 +27,11 @@ test('the range from a key to its successor contains only that key', (t) => {
   for (const key of keys) {
     const found = keys.filter((other) => isIn(other, key, keyAfter(key)));
     t.deepEqual(found, [key], key.toString('hex'));
+  }
+});
+
+test('utf8Bytes encodes short and long text as Buffer.from does', (t) => {
+  for (const last of ['', '\x7f', '\x80', 'é', '😀', '\ud800']) {
+    for (const text of [last, `key${last}`, last.padStart(40, 'k')]) t.deepEqual(utf8Bytes(text), Buffer.from(text));
   }
 });

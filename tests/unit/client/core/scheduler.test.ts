@@ -208,6 +208,8 @@ test('a getMany that repeats one key takes linear work', (t) => {
 
 test('a getTogether behind writes of all its keys takes linear work', (t) => {
   const client = new ScriptedClient();
+  // Each write ends in a turn of its own, which is the worst case.
+  client.clock.defer = (action) => action();
   const keys = named('k', 500);
   void [client.deleteMany('b', keys), client.getTogether('b', keys)];
   const { peek } = Fifo.prototype;

@@ -54,6 +54,7 @@ test('keys with the same hash tag share their position; an empty or unclosed tag
   const placed = (key: string): string => placementBytes(Buffer.from(key)).toString();
   t.is(placed('{user1}/name'), 'user1');
   t.is(placed('a{user1}b{user2}'), 'user1');
+  t.is(placed('{user1}'.padStart(100, 'x')), 'user1');
   t.is(placed('{}x'), '{}x');
   t.is(placed('{open'), '{open');
   t.is(placed('}{x}'), 'x');

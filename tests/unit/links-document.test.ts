@@ -58,7 +58,7 @@ test('the pages that released programs name still lead to their subject', (t) =>
 test('the README lists every page of the manual, and CONTRIBUTING every internal page', (t) => {
   const unlisted = (folder: string, index: string) =>
     pagesIn(folder).filter((page) => !linksIn(read(index)).includes(page));
-  t.deepEqual(unlisted('docs', 'README.md'), ['docs/metrics.md'], 'only the pointer for released alert rules');
+  t.deepEqual(unlisted('docs', 'README.md'), []);
   t.deepEqual(unlisted('docs/internals', 'CONTRIBUTING.md'), []);
 });
 

@@ -41,7 +41,11 @@ test('later calls follow the bulk calls on their key, without waiting for the ot
   void client.putMany('b', [[lastKey, '3'], ...pairsOf('4')]);
   void client.transact('b', { do: [{ op: 'delete', key: lastKey }] });
   void client.put('b', lastKey, '5');
-  for (let round = 0; round < 3; round++) client.round();
+  for (let round = 0; round < 3; round++) {
+    client.round();
+    await client.clock.turn();
+  }
+  t.true(client.turns.length < count);
   const expected = ['1', '2', '3', '4', 'txn', '5'];
   t.deepEqual(seen(), expected);
   await finish(client);

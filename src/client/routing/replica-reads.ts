@@ -330,11 +330,12 @@ export class ReplicaReads {
     }
     this.asked.delete(result.requestId);
     const { live, link, sentMs } = question;
-    if (live.round.get(link) !== null) return;
+    const isOne = live.read.operation.level === ConsistencyLevel.One;
+    // At level `one` the value of any attempt will do. An overloaded replica may never respond within its round.
+    if (live.round.get(link) !== null && !(isOne && result.code === okCode)) return;
     link.lastHeardMs = this.parts.clock.nowMs();
     link.silentUntilMs = Number.NEGATIVE_INFINITY;
     this.pacing.noteAnswer(link.lastHeardMs - sentMs);
-    const isOne = live.read.operation.level === ConsistencyLevel.One;
     if (result.code !== okCode) {
       this.onRefusal(live, link, result);
       return;

@@ -10,6 +10,7 @@ import {
   type ScanRequest,
   scanSubject,
 } from '../../../src/protocol/wire/index.js';
+import { hangGuardMs } from '../hang-guard.js';
 import { type Failure, hangTimeoutMs, type Request } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
@@ -110,10 +111,12 @@ export const scanCases: LimitCases = {
       const keys = times(200, String);
       for (const key of keys) await node.client.put(bucket, key, value);
       const isRight = (found: { readonly value: Buffer } | undefined): boolean => found?.value.equals(value) === true;
+      // The last read waits for all the others, so an ordinary timeout would be a threshold on throughput.
+      const patient = { timeoutMs: hangGuardMs };
       const reads = keys.flatMap((key) => [
-        node.client.get(bucket, key).then(isRight),
-        node.client.get(bucket, key, { consistency: 'one' }).then(isRight),
-        node.client.history(bucket, key).then((found) => isRight(found?.versions[0])),
+        node.client.get(bucket, key, patient).then(isRight),
+        node.client.get(bucket, key, { ...patient, consistency: 'one' }).then(isRight),
+        node.client.history(bucket, key, patient).then((found) => isRight(found?.versions[0])),
       ]);
       t.notOk((await Promise.all(reads)).includes(false), 'the client repeats what is BUSY');
       for (const op of ['get', 'history']) {

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { LatencyEstimate } from '../../../../src/client/routing/latency-estimate.js';
 import { startFixture } from '../../../support/client-fixture.js';
-import { result } from '../../../support/fake-cluster.js';
+import { refusal, result } from '../../../support/fake-cluster.js';
 
 test('the usual latency covers nearly all responses, and adapts to them', (t) => {
   const usual = new LatencyEstimate();
@@ -36,4 +36,16 @@ test('a hanging replica barely delays a read at level one, and fast replicas get
   for (let read = 0; read < 3; read++) times.push(await readMs());
   t.true(Math.max(...times) > 1, 'one of them asked the replica that hangs');
   t.true(Math.max(...times) < 30, `${times.join(', ')} ms`);
+});
+
+test('a read at level one takes a value that arrives just after the refusal of an earlier attempt', async (t) => {
+  const { clock, bus, client, cluster } = await startFixture({ nodes: 1, shards: 1 });
+  let attempts = 0;
+  cluster.script = ({ requestId }) =>
+    ++attempts === 2 ? result(requestId, { found: true, value: Buffer.from('v') }) : refusal(requestId, 'BUSY');
+  // An overloaded node refuses a large value only after the client has sent its second attempt.
+  const refusedMs = clock.nowMs() + 300;
+  bus.delayMs = ({ subject }) => (subject.startsWith('_INBOX') ? Math.max(1, refusedMs + attempts - clock.nowMs()) : 1);
+  t.is((await clock.until(client.get('default', 'k', { consistency: 'one' })))?.value.toString(), 'v');
+  t.is(attempts, 2);
 });

@@ -2,11 +2,13 @@
  * Goal: a slow link keeps its connection, a dead one loses it, and a closed bus leaves nothing behind at any stage of a
  * reconnect. Method: a proxy in front of a real server, and minimal servers that stall.
  */
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import type { ExecutionContext } from '#ava';
-import { testDialling, testDiallingSerially } from '../support/bus-kinds.js';
+import { testDialling } from '../support/bus-kinds.js';
 import { startNatsServer } from '../support/nats-server.js';
 import { until } from '../support/until.js';
 
@@ -89,25 +91,34 @@ testDialling('a protocol error ends the connection, although pongs follow', asyn
 
 const stalls = { greeting: '', login: greeting(), 'TLS handshake': greeting({ tls_required: true }) };
 
+/**
+ * Closes its bus when its input ends, and prints the sockets and timers that are left. It needs a process of its own,
+ * because the files of a suite share theirs. It waits for turns of the event loop, so that no timeout does the clean-up.
+ */
+const closingProgram = (connectName: string, url: string): string => `
+  import { once } from 'node:events';
+  import { ${connectName} as connectBus } from '${new URL('../../src/protocol/transport/index.js', import.meta.url)}';
+  const bus = await connectBus(${JSON.stringify({ ...patient, servers: [url] })}, ['client']);
+  bus.publish('client', 'connected', Buffer.alloc(0));
+  await once(process.stdin.resume(), 'end');
+  await bus.close();
+  for (let turn = 0; turn < 10; turn++) await new Promise(setImmediate);
+  const left = process.getActiveResourcesInfo().filter((kind) => /^(Timeout|TCP)/.test(kind));
+  process.stdout.write(JSON.stringify(left), () => process.exit());`;
+
 for (const [stage, text] of Object.entries(stalls)) {
-  testDiallingSerially(
-    `closing during the ${stage} of a reconnect ends its socket and timers`,
-    async (t, { connectBus }) => {
-      const sockets: Socket[] = [];
-      const url = await listen(t, (socket) =>
-        sockets.push(socket) === 1 ? admit(socket) : socket.resume().write(text),
-      );
-      const held = (): number =>
-        process.getActiveResourcesInfo().filter((kind) => /^(Timeout|TCPSocket)/.test(kind)).length;
-      const before = held();
-      const bus = await connectBus({ ...patient, servers: [url] }, ['client']);
-      sockets[0]?.destroy();
-      await until('the reconnect stalls', () => sockets[1] !== undefined && (text === '' || sockets[1].bytesRead > 0));
-      await bus.close();
-      // Far fewer turns than fit into the attempt's timeout, which would end everything too.
-      for (let turn = 0; turn < 200 && held() > before; turn++) await sleep(1);
-      t.true(held() <= before, process.getActiveResourcesInfo().join());
-      t.is(sockets.length, 2);
-    },
-  );
+  testDialling(`closing during the ${stage} of a reconnect ends its socket and timers`, async (t, { connectBus }) => {
+    const sockets: Socket[] = [];
+    const url = await listen(t, (socket) => {
+      if (sockets.push(socket) > 1) socket.resume().write(text);
+      else admit(socket.on('data', (bytes) => bytes.includes('PUB connected') && socket.destroy()));
+    });
+    const program = closingProgram(connectBus.name, url);
+    const running = promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program]);
+    t.teardown(() => void running.child.kill());
+    await until('the reconnect stalls', () => sockets[1] !== undefined && (text === '' || sockets[1].bytesRead > 0));
+    running.child.stdin?.end();
+    t.is((await running).stdout, '[]');
+    t.is(sockets.length, 2);
+  });
 }

@@ -16,6 +16,7 @@ import { type NatsServer, startNatsServer } from '../support/nats-server.js';
 import { RawNats } from '../support/raw-nats.js';
 import { until as untilHolds } from '../support/until.js';
 
+const patient = { name: 'test', connectTimeoutMs: 60_000 };
 let server: NatsServer;
 const buses: Bus[] = [];
 
@@ -24,7 +25,7 @@ async function connect(
   url = server.url,
   wanted: readonly Lane[] = ['client'],
 ): Promise<Bus> {
-  const bus = await connectBus({ servers: [url], name: 'test', connectTimeoutMs: 60_000 }, wanted);
+  const bus = await connectBus({ servers: [url], ...patient }, wanted);
   buses.push(bus);
   return bus;
 }
@@ -206,9 +207,9 @@ testEveryBus(
 );
 
 testDiallingSerially('no server: UNREACHABLE; wrong password: DENIED', async (t, { connectBus }) => {
-  const own = await startNatsServer('authorization { user: a, password: b }');
+  const own = await startNatsServer('authorization { timeout: 60, user: a, password: b }');
   t.teardown(() => own.stop());
-  const options = { servers: [own.url], name: 'test' };
+  const options = { servers: [own.url], ...patient };
   await t.throwsAsync(connectBus({ ...options, user: 'a', password: 'wrong' }, ['client']), { code: 'DENIED' });
   const bus = await connectBus({ ...options, user: 'a', password: 'b' }, ['client']);
   await bus.close();
@@ -224,9 +225,11 @@ testDiallingSerially('a connection timeout of 30 days is accepted', async (t, { 
 
 testEveryBus('a subject that is not permitted is reported to onError', async (t, { connectBus }) => {
   const permissions = '{ publish: "ok.>", subscribe: ["ok.>", "_INBOX.>"] }';
-  const own = await startNatsServer(`authorization { users: [{ user: a, password: b, permissions: ${permissions} }] }`);
+  const own = await startNatsServer(
+    `authorization { timeout: 60, users: [{ user: a, password: b, permissions: ${permissions} }] }`,
+  );
   t.teardown(() => own.stop());
-  const bus = await connectBus({ servers: [own.url], name: 'test', user: 'a', password: 'b' }, ['client']);
+  const bus = await connectBus({ servers: [own.url], ...patient, user: 'a', password: 'b' }, ['client']);
   closeAtEnd(t, bus);
   const told = new Promise<RingraftError>((resolve) => bus.onError((_, error) => resolve(error)));
   bus.publish('client', 'forbidden', Buffer.from('x'));
@@ -239,7 +242,7 @@ testDiallingSerially(
     const [own, other] = [createUser(), createUser()];
     const permissions = '{ publish: ["ok", "_INBOX.>"], subscribe: ["ok", "_INBOX.mine.>"] }';
     const user = `{ nkey: ${own.getPublicKey()}, permissions: ${permissions} }`;
-    const server = await startNatsServer(`accounts { ONE { users: [ ${user} ] } }`);
+    const server = await startNatsServer(`authorization { timeout: 60 }\naccounts { ONE { users: [ ${user} ] } }`);
     t.teardown(() => server.stop());
     const directory = mkdtempSync(join(tmpdir(), 'ringraft-nkey-'));
     t.teardown(() => rmSync(directory, { recursive: true }));
@@ -248,7 +251,7 @@ testDiallingSerially(
       return join(directory, name);
     };
     const seed = Buffer.from(own.getSeed()).toString();
-    const options = { servers: [server.url], name: 'test' };
+    const options = { servers: [server.url], ...patient };
     const nkeySeedFile = seedOf('own', `# a remark\n${seed}\r\n`);
     const bus = await connectBus({ ...options, nkeySeedFile, inboxPrefix: '_INBOX.mine' }, ['client']);
     closeAtEnd(t, bus);
@@ -349,7 +352,7 @@ testDiallingSerially('what a process publishes just before it exits is sent', as
   await bus.flush('client');
   const transport = new URL('../../src/protocol/transport/index.js', import.meta.url);
   const program = `const { ${connectBus.name}: connectBus } = await import('${transport}');
-    const bus = await connectBus({ servers: ['${server.url}'], name: 'brief' }, ['client']);
+    const bus = await connectBus({ servers: ['${server.url}'], ...${JSON.stringify(patient)} }, ['client']);
     bus.publish('client', 'last.words', Buffer.from('bye'));
     await null;
     process.exit(0);`;
@@ -361,7 +364,7 @@ testDiallingSerially('what a process publishes just before it exits is sent', as
 testEveryBus('a standalone server is known to be the only one', async (t, { connectBus }) => {
   const hasSingle = async (config: string): Promise<boolean | undefined> => {
     const server = await startNatsServer(config);
-    const bus = await connectBus({ servers: [server.url], name: 'one' }, ['client']);
+    const bus = await connectBus({ servers: [server.url], ...patient }, ['client']);
     const { hasSingleServer } = bus;
     await bus.close();
     await server.stop();
@@ -373,10 +376,10 @@ testEveryBus('a standalone server is known to be the only one', async (t, { conn
 
 testEveryBus('each denial names its exact subject, and is reported before a flush ends', async (t, { connectBus }) => {
   const own = await startNatsServer(
-    'authorization { users: [{ user: a, password: b, permissions: { publish: ok, subscribe: ok } }] }',
+    'authorization { timeout: 60, users: [{ user: a, password: b, permissions: { publish: ok, subscribe: ok } }] }',
   );
   t.teardown(() => own.stop());
-  const bus = await connectBus({ servers: [own.url], name: 'test', user: 'a', password: 'b' }, ['client']);
+  const bus = await connectBus({ servers: [own.url], ...patient, user: 'a', password: 'b' }, ['client']);
   closeAtEnd(t, bus);
   const denied: unknown[] = [];
   bus.onError((_, { fields }) => denied.push(fields.subject));

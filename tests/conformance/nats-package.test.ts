@@ -38,7 +38,7 @@ test('an IPv6 address may have a zone', async (t) => {
   await once(proxy.listen(0, '::1'), 'listening');
   t.teardown(() => void proxy.close());
   const servers = [`[::1%${zone}]:${(proxy.address() as AddressInfo).port}`];
-  const bus = await connectNats({ servers, name: 'test' }, ['client']);
+  const bus = await connectNats({ servers, name: 'test', connectTimeoutMs: 60_000 }, ['client']);
   t.true(bus.isConnected('client'));
   await bus.close();
 });

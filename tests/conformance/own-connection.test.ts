@@ -1,6 +1,7 @@
 /**
  * Goal: `connect({ connection })` shares the program's connection without disturbing it or being disturbed. Method: both
- * versions of the NATS library, a real server with permissions, and a node in this process.
+ * versions of the NATS library, a real server with permissions, and a node. The node has its own process, because
+ * it runs during the whole suite, in which another file sets the clock back.
  */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
@@ -23,7 +24,7 @@ const natsConfig = `http: "127.0.0.1:${monitorPort}"
 let cluster: TestCluster;
 
 test.before(async () => {
-  cluster = await TestCluster.start({ nodes: 1, shards: 1, inProcess: true, natsConfig });
+  cluster = await TestCluster.start({ nodes: 1, shards: 1, natsConfig });
 });
 test.after.always(() => cluster?.stop());
 
@@ -51,6 +52,7 @@ for (const user of ['admin', 'app']) {
     t.is(String((await two.bucket('default').get('key'))?.value), t.title);
     await two.close();
     t.false(connection.isClosed());
+    await connection.flush();
     t.is(await subscriptionsOf(connection.info?.client_id), 1);
   });
 
@@ -92,7 +94,7 @@ testVersions('options that contradict the connection are refused by name', async
 testVersions('a cluster name with white space is refused, and the connection survives', async (t, version) => {
   const connection = await open(t, version);
   for (const name of ['my cluster', 'test\n']) {
-    await t.throwsAsync(connect({ connection, cluster: name, timeout: 500 }), { code: 'BAD_REQUEST' });
+    await t.throwsAsync(connect({ connection, cluster: name, timeout }), { code: 'BAD_REQUEST' });
   }
   t.is(connection.stats().outMsgs, 0);
 });

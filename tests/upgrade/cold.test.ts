@@ -4,6 +4,7 @@
  * engine and not replayed. All nodes end at once, and this build's nodes start on their directories.
  */
 import t from '#tap';
+import { hangGuardMs } from '../support/hang-guard.js';
 import { connectTo } from './doors.js';
 import { untilLevel } from './feature-level.js';
 import { startReleased, storeFeatures } from './features/index.js';
@@ -17,12 +18,13 @@ const endings = [
   { engine: 'classic-level', signal: 'SIGKILL' },
 ] as const;
 
-// Each case waits for TTLs and a lease to expire for most of its time.
-t.jobs = endings.length;
+// The cases take turns, since the nodes of several would saturate this event loop. Each has its own hang guard.
+t.setTimeout(0);
 
 for (const release of releases) {
   for (const { engine, signal } of endings) {
     t.test(`this build opens what release ${release.version} on ${engine} leaves after ${signal}`, async (t) => {
+      t.setTimeout(hangGuardMs);
       const [released, present] = [await releasedBuild(release), await presentBuild()];
       const cluster = await startReleased(t, released, { engine });
       const checkFeatures = await storeFeatures(t, cluster, released);

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { IncrementResult, RingraftClient, Settled } from '../../src/client/core/index.js';
 import type { ManagerRequest } from '../../src/protocol/wire/index.js';
+import { until } from '../support/until.js';
 import { differencesOf } from './comparison.js';
 
 /** The buckets with which the upgrade tests bootstrap a cluster. More are created while it runs. */
@@ -117,11 +118,16 @@ async function storeOnce(client: RingraftClient): Promise<readonly Once[]> {
 export async function store(client: RingraftClient): Promise<Stored> {
   for (const request of createdBuckets) await order(client, request);
   await order(client, { op: 'configureBucket', name: 'small', maxValueBytes: 2048 });
+  const idOfReused = async () =>
+    (await client.map()).map.buckets.find(({ name, isRemoved }) => name === 'reused' && !isRemoved)?.id;
+  const removedId = await until('the client knows the bucket', idOfReused);
   for (const bucket of ['removed', 'reused']) {
     for (let at = 0; at < 20; at++) await client.put(bucket, `old/${at}`, 'of a bucket that is removed');
     await order(client, { op: 'removeBucket', name: bucket });
   }
   await order(client, { op: 'createBucket', name: 'reused' });
+  // A put to the removed bucket moves on to its successor only if it was not resent, which depends on the machine's speed.
+  await until('the client knows the new bucket', async () => ((await idOfReused()) ?? 0) > removedId);
   await client.put('reused', 'new', 'of the new bucket');
   await order(client, { op: 'settings', set: { maxMoves: 3, snapshotBytesPerSecond: 50_000_000 } });
   await storeKeys(client);

@@ -83,5 +83,11 @@ export const mirrors: Feature = async (t, { cluster, released }) => {
     await bucketOf(remote, 'shared').add('tags', 'd');
     for (const site of [present, remote]) await untilHolds(site, 'shared', { tags: '["a","b","c","d"]' });
     t.pass('both sites have merged the writes of both');
+
+    // Idle mirrors keep polling, which would keep both sites busy during all later checks.
+    for (const name of hasOrdered ? ['shared', 'ordered-inbound'] : ['shared'])
+      await present.client.manage({ op: 'removeBucket', name });
+    await Promise.all([remote.store.close(), remote.client.close()]);
+    await oldSite.stop();
   };
 };

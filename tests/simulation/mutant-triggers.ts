@@ -39,6 +39,11 @@ const calls = (client: ClientKind, scenario: ScenarioKind, checks: readonly stri
   tries: (seed) => clientOf(seed) === client && scenarioOf(seed) === scenario,
 });
 
+const smallWindows: Trigger = {
+  ...calls('limited', 'shard-down', ['starvation']),
+  tries: (seed) => clientOf(seed) === 'limited' && hasSmallWindows(seed),
+};
+
 export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'commit-old-terms-by-counting': dense('leader-crash'),
   'vote-not-persisted': dense('kill,leader-crash,loss'),
@@ -200,8 +205,14 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'renewals-not-urgent': calls('application', 'episodes', ['starvation']),
   'operation-resent-into-backlog': calls('direct', 'episodes', ['resending']),
   'request-resent-into-backlog': calls('application', 'episodes', ['resending']),
-  'stalled-requests-fill-node': {
-    ...calls('limited', 'shard-down', ['starvation']),
-    tries: (seed) => clientOf(seed) === 'limited' && hasSmallWindows(seed),
-  },
+  'stalled-requests-fill-node': smallWindows,
+  'stalled-transactions-fill-node': smallWindows,
+  'gets-swap': calls('application', 'episodes', ['order']),
+  'kv-gets-swap': calls('kv', 'episodes', ['order']),
+  'multi-key-read-overtaken': calls('application', 'episodes', ['order']),
+  'repeat-refused-as-not-done': calls('application', 'episodes', ['happened']),
+  'transaction-copy-not-awaited': calls('application', 'episodes', ['happened']),
+  'calls-start-during-close': calls('application', 'healthy', ['sent late']),
+  'timed-out-grant-kept': calls('application', 'episodes', ['leftover']),
+  'overdue-poll-trusted': calls('application', 'episodes', ['isCurrent']),
 };

@@ -8,6 +8,7 @@ import { type Context, type Limits, storeTimeoutMs } from './context.js';
 import { putIntent, type ScriptedCall } from './intents.js';
 import type { Target } from './ledger.js';
 import { leftByReaders } from './leftovers.js';
+import { record } from './recording.js';
 import { isIn, recoveryMs, releaseMs, type Stage, silence, untilNoLeader } from './stage.js';
 import { numbered, type StoreProgram } from './store-program.js';
 
@@ -244,6 +245,85 @@ async function abortWhileOffline({ context, bus, run }: Stage): Promise<void> {
   await context.world.sleep(200);
 }
 
+/** A write is given up, its repeat finds no connection, and then the first copy arrives. */
+async function refusedRepeat({ context, bus, run }: Stage): Promise<void> {
+  const otherKeys = context.world.chance(0.5) ? [] : undefined;
+  const call = { ...putOf(context, newTarget(context), { timeout: 300 }), requestId: 'repeated', otherKeys };
+  const held: (() => void)[] = [];
+  bus.requestGate = (payload, forward) => (payload.includes(call.put.value) ? held.push(forward) : forward());
+  await run(call);
+  bus.setConnected(false);
+  await run(call);
+  bus.setConnected(true);
+  bus.requestGate = openGate;
+  for (const forward of held) forward();
+  await context.world.sleep(300);
+}
+
+/** A node serves two programs' copies of a transaction while the shard is down. Only the first outlasts the outage. */
+async function copiesAtOneNode({ context }: Stage): Promise<void> {
+  const { world, site, ledger } = context;
+  const target = newTarget(context);
+  const shard = site.cluster.map.shards.find((one) => isIn(one, target.key)) as MapShard;
+  const client = world.pick(site.cluster.members.flatMap(({ services }) => services?.running?.client ?? []));
+  const put = putIntent(context, target);
+  const copy = (timeout: number): Promise<void> => {
+    const request = { do: [{ op: 'put', key: target.key, value: put.value }] } as const;
+    const call = client.transact(target.bucket, request, { requestId: 'copied', timeoutMs: timeout });
+    return record(context, ledger.begin(target, put), call, { fits: () => true, limits: { timeout } });
+  };
+  const undo = silence(context, shard);
+  await untilNoLeader(context, shard);
+  await Promise.all([copy(recoveryMs), copy(world.between(50, 500)).then(undo)]);
+  await untilRecovered(context);
+}
+
+/** The response to a lease's grant is lost. The lease must not keep its name for its TTL. */
+async function unseenGrant({ context, bus }: Stage, sdk: StoreProgram): Promise<void> {
+  const bucket = sdk.bucket('sharded');
+  const name = '{web.unseen}';
+  await bucket.get(name, veryPatient);
+  bus.responseGate = () => {};
+  await bucket.lease(name, { ttl: '1h' }).catch((error: unknown) => context.excuse('a lease', error));
+  bus.responseGate = openGate;
+  await context.world.sleep(2 * storeTimeoutMs);
+  const lease = await bucket.lease(name, { ttl: '1h' }).catch((error: unknown) => {
+    throw new Violation('leftover', `after a grant that timed out: ${messageOf(error)}`);
+  });
+  await lease.release();
+}
+
+/** No heartbeats reach a replica, as between NATS accounts, and then no responses either. */
+async function lostPoll({ context, bus }: Stage, sdk: StoreProgram): Promise<void> {
+  const { world } = context;
+  bus.responseGate = (payload, forward) => payload.includes('"waiting":') || forward();
+  const replica = sdk.replicaOf('sharded');
+  await world.sleep(world.between(9000, 11_000));
+  bus.responseGate = () => {};
+  await world.sleep(3000);
+  if (replica.isCurrent) throw new Violation('isCurrent', 'a replica is current after 3 s of silence');
+  bus.responseGate = openGate;
+}
+
+/** The first of two reads is held back until the second has been served and an abandoned put has landed. */
+async function overtakenRead({ context, bus, run }: Stage, read: (target: Target) => Promise<void>): Promise<void> {
+  const { world } = context;
+  const target = newTarget(context);
+  await run(putOf(context, target, patient));
+  const held: (() => void)[] = [];
+  bus.requestGate = (_, forward) => held.push(forward);
+  await run(putOf(context, target, { timeout: 100 }));
+  const first = read(target);
+  await world.sleep(5);
+  bus.requestGate = openGate;
+  const second = run({ target, limits: patient });
+  for (const forward of held) {
+    await world.sleep(40);
+    forward();
+  }
+  await Promise.all([first, second]);
+}
+
 export async function episodes(stage: Stage): Promise<void> {
   const { context, sdk } = stage;
   // This comes first, so that the client has not measured a fast link.
@@ -260,5 +340,12 @@ export async function episodes(stage: Stage): Promise<void> {
   if (context.client === 'direct') await refusedDuplicate(stage);
   await lateWrites(stage);
   await refusedCopies(stage);
-  if (sdk !== undefined) await abortWhileOffline(stage);
+  await overtakenRead(stage, (target) => stage.run({ target, limits: patient }));
+  if (sdk === undefined) return;
+  await overtakenRead(stage, ({ bucket, key }) => sdk.calls.readMany('getTogether', bucket, [key]));
+  await abortWhileOffline(stage);
+  await refusedRepeat(stage);
+  await copiesAtOneNode(stage);
+  await unseenGrant(stage, sdk);
+  await lostPoll(stage, sdk);
 }

@@ -27,6 +27,8 @@ export type ScriptedCall = {
   /** Absent for a get. */
   readonly put?: ReturnType<typeof putIntent>;
   readonly hasRequestId?: boolean;
+  /** For a call that is repeated. */
+  readonly requestId?: string;
   /** Makes the put a transaction that also writes these keys. */
   readonly otherKeys?: readonly string[] | undefined;
 };

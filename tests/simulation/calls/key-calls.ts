@@ -45,12 +45,12 @@ export class KeyCalls {
     return record(this.context, access, this.bucket(target.bucket).get(target.key, limits), { fits: shows, limits });
   }
 
-  run({ target, limits, put, hasRequestId, otherKeys }: ScriptedCall): Promise<void> {
+  run({ target, limits, put, hasRequestId, requestId, otherKeys }: ScriptedCall): Promise<void> {
     if (put === undefined) return this.get(target, limits);
     const { context } = this;
     const bucket = this.bucket(target.bucket);
-    const options = { ...limits, ...(hasRequestId && { requestId: `id-${context.ledger.nextNumber()}` }) };
-    const form = `${otherKeys ? ' in a transaction' : ''}${hasRequestId ? ` as ${options.requestId}` : ''}`;
+    const options = { ...limits, requestId: hasRequestId ? `id-${context.ledger.nextNumber()}` : requestId };
+    const form = `${otherKeys ? ' in a transaction' : ''}${options.requestId ? ` as ${options.requestId}` : ''}`;
     const access = context.ledger.begin(target, { ...put, text: put.text + form });
     if (otherKeys === undefined)
       return record(context, access, bucket.put(target.key, put.value, options), { fits: hasRevision, limits });

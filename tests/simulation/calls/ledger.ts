@@ -115,6 +115,15 @@ export class Ledger {
       if (writes > 1) throw this.violation('once', last, `took effect ${writes} times`);
       if (writes > 0 && accesses.every(({ outcome }) => outcome === 'refused'))
         throw this.violation('happened', last, 'took effect');
+      if (
+        last.outcome === 'refused' &&
+        this.writesOf(last).some(({ appliedMs }) => appliedMs > (last.endedMs as number))
+      )
+        throw this.violation(
+          'happened',
+          last,
+          'was refused, and an earlier call with its request id took effect later',
+        );
       if (writes === 0 && accesses.some((access) => this.acknowledged.has(access)))
         throw this.violation('result', last, 'was acknowledged, and its value was never stored');
     }

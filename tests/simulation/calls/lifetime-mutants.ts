@@ -7,9 +7,11 @@ import { WatchPosition } from '../../../src/client/api/watch-position.js';
 import { Admission } from '../../../src/client/core/calls/admission.js';
 import { LinkWindow } from '../../../src/client/core/calls/link-window.js';
 import { ClosableClock } from '../../../src/client/core/closable-clock.js';
+import { CoreClient } from '../../../src/client/core/core-client.js';
 import { KeyCall } from '../../../src/client/core/key-call.js';
 import { Lifetime } from '../../../src/client/core/lifetime.js';
 import { OpenSnapshots } from '../../../src/client/core/snapshot-reading.js';
+import { KeptLease } from '../../../src/client/locks/index.js';
 import { KeyTurn } from '../../../src/client/nats-kv/key-turn.js';
 import { LinkBacklog } from '../../../src/client/routing/link-backlog.js';
 import { RoutedCall } from '../../../src/client/routing/routed-call.js';
@@ -56,6 +58,32 @@ export const lifetimeMutants = {
 
   'stalled-requests-fill-node'() {
     NodeAdmission.prototype['shedStalled'] = () => {};
+  },
+
+  'stalled-transactions-fill-node'() {
+    const shedStalled = NodeAdmission.prototype['shedStalled'];
+    NodeAdmission.prototype['shedStalled'] = function () {
+      if (!this['errors'].full.message.includes('transactions')) shedStalled.call(this);
+    };
+  },
+
+  'calls-start-during-close'() {
+    CoreClient.prototype.beginClose = () => {};
+  },
+
+  'timed-out-grant-kept'() {
+    const { grant } = KeptLease;
+    KeptLease.grant = (parts, ...rest) => {
+      const keys: typeof parts.keys = Object.create(parts.keys);
+      return grant({ ...parts, keys }, ...rest).catch((error: unknown) => {
+        keys.revoke = () => Promise.reject(error);
+        throw error;
+      });
+    };
+  },
+
+  'overdue-poll-trusted'() {
+    LongPolls.prototype['isOverdue'] = () => false;
   },
 
   'renewals-not-urgent': () => setGetter(KeyCall.prototype, 'isUrgent', () => false),

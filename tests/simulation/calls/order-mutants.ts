@@ -4,6 +4,7 @@ import { Exchange } from '../../../src/client/api/exchange.js';
 import { KeyBatch as ApiKeyBatch } from '../../../src/client/api/key-batch.js';
 import { TransactionCarrier } from '../../../src/client/api/transaction-carrier.js';
 import { AbandonedWrites } from '../../../src/client/core/calls/abandoned-writes.js';
+import { RepeatedWrites } from '../../../src/client/core/calls/repeated-writes.js';
 import { CallScheduler } from '../../../src/client/core/calls/scheduler.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
 import { KeyCall } from '../../../src/client/core/key-call.js';
@@ -17,6 +18,7 @@ import { RoutedCall } from '../../../src/client/routing/routed-call.js';
 import { Coordinator } from '../../../src/client/routing/transactions/coordinator.js';
 import { ForwardedBatch } from '../../../src/client/routing/transactions/forwarded-batch.js';
 import { TransactionBatch } from '../../../src/client/routing/transactions/transaction-batch.js';
+import { TransactionCalls } from '../../../src/client/routing/transactions/transaction-calls.js';
 import { text } from '../../../src/client/sdk/codecs.js';
 import { KeyChain } from '../../../src/node/api/batch-items.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
@@ -29,6 +31,12 @@ import { setGetter, setReadonly } from '../patching.js';
 export const orderMutants = {
   'calls-not-queued': () => setGetter(KeyCall.prototype, 'access', () => []),
   'kv-calls-not-queued': () => setGetter(KvCall.prototype, 'access', () => []),
+  'gets-swap': () => setGetter(KeyCall.prototype, 'asCurrentGet', () => undefined),
+  'kv-gets-swap': () => setGetter(KvCall.prototype, 'asCurrentGet', () => undefined),
+
+  'multi-key-read-overtaken'() {
+    AbandonedWrites.prototype.has = () => false;
+  },
 
   'transactions-not-queued'() {
     const { submit } = CallScheduler.prototype;
@@ -129,6 +137,14 @@ export const orderMutants = {
     WriteRefusals.prototype['decide'] = function (_group, refusal) {
       this['send'](refusal, false);
     };
+  },
+
+  'repeat-refused-as-not-done'() {
+    RepeatedWrites.prototype.errorOf = (_name, error) => error;
+  },
+
+  'transaction-copy-not-awaited'() {
+    TransactionCalls.prototype['waitForCopy'] = async () => {};
   },
 
   'aborted-write-not-done'() {

@@ -3,7 +3,7 @@
  * (docs/internals/testing.md, "Overlapping calls").
  */
 import { crc32 } from 'node:zlib';
-import { messageOf, newestFeatureLevel } from '../../../src/base/index.js';
+import { isRingraftError, messageOf, newestFeatureLevel } from '../../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../src/client/admin/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import { Violation } from '../checks.js';
@@ -157,7 +157,14 @@ class CallsSimulation {
     }
     context.isClosed = true;
     this.trace('call', 'close');
-    await sdk.store.close();
+    const closed = sdk.store.close();
+    const late = await sdk
+      .bucket('sharded')
+      .put('web.late', 'v')
+      .catch((error: unknown) => error);
+    if (!isRingraftError(late, 'CLOSED') || late.happened !== 'no')
+      throw new Violation('sent late', 'a put that was called after close was sent');
+    await closed;
     if (held?.signal.aborted === false) throw new Violation('leftover', 'a lock counts as held after close');
     await context.until('leftover', 20, () => {
       const [subject] = bus.subscriptions.values();

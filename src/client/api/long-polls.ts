@@ -367,6 +367,7 @@ export class LongPolls {
     }
     const nowMs = this.clock.nowMs();
     for (const attempt of this.attempts.values()) {
+      if (this.isTooLong(attempt)) this.send(attempt.request);
       if (this.isOverdue(attempt, nowMs)) this.noteLost(attempt.request);
       if (nowMs < this.endOf(attempt)) continue;
       this.forget(attempt);
@@ -377,7 +378,13 @@ export class LongPolls {
     if (left.length > 0) void this.nodes.doubt().then(() => this.sendAgain(left));
   }
 
-  /** Such an attempt is reported as lost but not yet resent, because its response may be on a slow link. */
+  /** Whether an attempt with an earlier, longer timeout would become overdue although its node is healthy. */
+  private isTooLong(attempt: Attempt): boolean {
+    if (!this.isDeaf || !this.hasReplicas || attempt.request.options.timeoutMs !== undefined) return false;
+    return isMissed(attempt) && attempt.endsMs - graceMs > attempt.sentMs + maxReplicaSilenceMs;
+  }
+
+  /** An overdue attempt is reported as lost but not yet resent, because its response may be on a slow link. */
   private isOverdue({ request, sentMs }: Attempt, nowMs: number): boolean {
     if (!this.isDeaf || !this.hasReplicas || request.isLost || request.isSettled) return false;
     return nowMs - sentMs >= maxReplicaSilenceMs;

@@ -22,7 +22,11 @@ async function importRefused(p: Probe, line: string, message: RegExp): Promise<v
 }
 
 export const featureCases: LimitCases = {
-  'key fences in a shard': {
+  'writers with fences in a bucket and shard': {
+    file: 'tests/unit/storage/state-machine/call-order.test.ts',
+    title: 'a bucket with too many writers refuses only',
+  },
+  'key fences in a bucket and shard': {
     file: 'tests/unit/storage/state-machine/call-order.test.ts',
     title: 'beyond the limit the oldest fence is evicted',
   },

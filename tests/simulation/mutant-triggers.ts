@@ -185,7 +185,7 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'link-rate-overestimated': calls('direct', 'slow-link', ['starvation']),
   'parked-writes-count-as-sent': calls('application', 'slow-link', ['starvation']),
   'listing-token-unmarked': calls('direct', 'healthy', ['watch']),
-  'lost-poll-unnoticed': calls('application', 'faults', ['watch'], 'loss,lost-answers'),
+  'lost-poll-unnoticed': calls('application', 'episodes', ['watch']),
   'silent-shard-unnoticed': calls('application', 'outage', ['isCurrent']),
   'api-transactions-not-fenced': calls('application', 'episodes', ['order']),
   'forwarded-batch-not-stopped': calls('application', 'episodes', ['order']),

@@ -293,12 +293,24 @@ async function unseenGrant({ context, bus }: Stage, sdk: StoreProgram): Promise<
   await lease.release();
 }
 
-/** No heartbeats reach a replica, as between NATS accounts, and then no responses either. */
-async function lostPoll({ context, bus }: Stage, sdk: StoreProgram): Promise<void> {
+/** No heartbeats reach the client, as between NATS accounts. A watch loses one response, and then a replica all. */
+async function lostPoll({ context, bus, run }: Stage, sdk: StoreProgram): Promise<void> {
   const { world } = context;
-  bus.responseGate = (payload, forward) => payload.includes('"waiting":') || forward();
+  const call = putOf(context, newTarget(context), patient);
+  let copies = 0;
+  bus.responseGate = (payload, forward) => {
+    const isLost = payload.includes('"waiting":') || (payload.includes(call.put.value) && copies++ === 0);
+    if (!isLost) forward();
+  };
+  const untilPut = async (): Promise<void> => {
+    for await (const { type } of sdk.bucket('sharded').watch({ key: call.target.key })) if (type === 'put') break;
+  };
+  context.spawn('a watch', untilPut());
+  await world.sleep(3500);
+  await run(call);
+  await context.until('watch', 12_000, () => (copies < 2 ? 'a watch has not noticed its lost poll' : undefined));
   const replica = sdk.replicaOf('sharded');
-  await world.sleep(world.between(9000, 11_000));
+  await world.sleep(world.between(500, 2500));
   bus.responseGate = () => {};
   await world.sleep(3000);
   if (replica.isCurrent) throw new Violation('isCurrent', 'a replica is current after 3 s of silence');

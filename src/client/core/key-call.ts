@@ -20,6 +20,9 @@ export type Settle<Value> = (value: Value, index: number) => void;
 const isWeak = ({ servedLevel, merged }: OperationResult): boolean =>
   merged.length > 0 || servedLevel === ConsistencyLevel.One || servedLevel === ConsistencyLevel.Quorum;
 
+const isLinearizable = (result: OperationResult): boolean =>
+  !result.maybeStale && !isWeak(result) && result.servedLevel !== ConsistencyLevel.Lease;
+
 export class KeyCall extends Call {
   index = 0;
   overlap: Overlap<OperationResult> | undefined = undefined;
@@ -78,7 +81,7 @@ export class KeyCall extends Call {
   /** Does nothing if the call is settled. A get outside a batch may be dispatched again instead of being settled. */
   succeed(result: OperationResult): void {
     const { overlap } = this;
-    if (overlap === undefined || this.isSettled || result.maybeStale || isWeak(result)) this.deliver(result);
+    if (overlap === undefined || this.isSettled || !isLinearizable(result)) this.deliver(result);
     else if (!overlap.gets.onResult(this, result, result.found ? result.revision : 0)) this.owner?.resend(this);
   }
 

@@ -311,7 +311,6 @@ type Given = CallOptions &
   TtlOptions &
   Omit<Conditions<unknown>, 'ifValue'>;
 
-/** The shared options object of all calls without options. */
 export function readOptionsOf(options: VersionOptions | undefined, kinds = known.get): ReadOptions {
   if (options === undefined) return noOptions;
   return translated(checkedOptions(options, kinds));

@@ -68,6 +68,7 @@ export class KeyQueues {
   private readonly changed: KeyQueue[] = [];
   /** The position of the key that last held a multi-key call back. The next check starts there, to keep the work linear. */
   private readonly blockedAt = new WeakMap<Call, number>();
+  private readonly unexecutedWrites = new WeakSet<Call>();
 
   /** `onTurn` is called a second time, with `isAwaited`, if a single call starts to wait for a bulk call's turn. */
   constructor(
@@ -109,6 +110,27 @@ export class KeyQueues {
     if (call.queues instanceof KeyQueue) this.leave(call.queues, wasActive);
     else for (const queue of queuesOf(call)) this.leave(queue, wasActive);
     call.queues = undefined;
+  }
+
+  /** Called before `remove`. A write that drops out of a batch no longer keeps the gets around it from overlapping. */
+  onUnexecuted(call: Call): void {
+    const batch = call.queues instanceof KeyQueue ? call.queues.exclusive : undefined;
+    if (!Array.isArray(batch) || call.state === CallState.Queued || !(call.access as KeyAccess).isWrite) return;
+    this.unexecutedWrites.add(call);
+    const at = batch.indexOf(call);
+    const [earlier] = this.pendingGets(batch, at, -1);
+    if (earlier === undefined) return;
+    for (const later of this.pendingGets(batch, at, 1)) OverlappingGets.link(earlier, later, true);
+  }
+
+  /** The unsettled gets of a batch in one direction, up to a write that may be executed. */
+  private *pendingGets(batch: readonly Call[], from: number, step: 1 | -1): Generator<CurrentGet<unknown>> {
+    for (let at = from; at >= 0 && at < batch.length; at += step) {
+      const call = batch[at] as Call;
+      if ((call.access as KeyAccess).isWrite && !this.unexecutedWrites.has(call)) return;
+      const get = call.isSettled ? undefined : call.asCurrentGet;
+      if (get !== undefined) yield get;
+    }
   }
 
   hasSuccessor(call: Call): boolean {

@@ -29,6 +29,10 @@ import { StaleReads } from './stale-reads.js';
 
 const minGatheringCalls = 16;
 
+/** A failed condition has changed nothing, but it has read the key. */
+const isUnexecuted = (error: Error): boolean =>
+  isRingraftError(error) && error.happened === 'no' && error.code !== 'CONFLICT';
+
 export type SchedulerDeps = AdmissionDeps & {
   readonly random: Random;
   /** Random if absent. */
@@ -126,6 +130,7 @@ export class CallScheduler implements CallOwner {
     else if (error === undefined && call.needsFence) this.abandoned.onFenced(call);
     if (call.signal !== undefined) this.signals.remove(call.signal, call);
     this.admission.release(call, error === undefined);
+    if (error !== undefined && isUnexecuted(error)) this.keys.onUnexecuted(call);
     this.keys.remove(call);
     call.state = CallState.Settled;
     this.staleReads.onSettled(call);

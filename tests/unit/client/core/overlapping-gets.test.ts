@@ -3,6 +3,7 @@
  * Method: a transport that only records its calls, whose responses the test puts in the wrong order.
  */
 import test from '#ava';
+import { RingraftError } from '../../../../src/base/index.js';
 import { ConsistencyLevel } from '../../../../src/protocol/wire/index.js';
 import { outcomeOf, ScriptedClient, succeed, timeOut } from './scripted-transport.js';
 
@@ -70,6 +71,42 @@ test('the gets between two writes of a batch agree, and none is sent again', asy
   client.round();
   for (const revision of [3, 2, 4, 4]) succeed(client.inFlight[0], version(revision));
   t.deepEqual([client.turns.length, await revisionsOf(before), await revisionsOf(after)], [2, [3, 3], [4]]);
+});
+
+for (const [code, happened, expected] of [
+  ['TOO_LARGE', 'no', [2, 2, 2]],
+  ['CONFLICT', 'no', [1, 2, 2]],
+  ['TIMEOUT', 'unknown', [1, 2, 2]],
+] as const) {
+  test(`writes of a batch separate its gets only if they may have been executed: ${code}`, async (t) => {
+    const client = new ScriptedClient();
+    const put = () => void outcomeOf(client.put('b', 'k', 'v'));
+    const [, before, , , after, , last] = [
+      put(),
+      gets(client, 1),
+      put(),
+      put(),
+      gets(client, 2),
+      put(),
+      gets(client, 1),
+    ];
+    client.round();
+    const [earlier, failed, aborted, later] = client.inFlight;
+    failed?.fail(new RingraftError(code, 'failed', { happened }));
+    aborted?.fail(new RingraftError('CLOSED', 'aborted'));
+    succeed(later, version(2));
+    succeed(earlier, version(code === 'TOO_LARGE' ? 3 : 1));
+    for (const call of client.inFlight) succeed(call, version(4));
+    t.deepEqual((await Promise.all([before, after, last].map(revisionsOf))).flat(), [...expected, 4]);
+  });
+}
+
+test('a get that asks for linearizable does not take a result of the default level lease', (t) => {
+  const client = new ScriptedClient();
+  void [client.get('b', 'k', { consistency: 'linearizable' }), gets(client, 1)];
+  const [first, second] = client.inFlight;
+  succeed(second, { ...version(2), servedLevel: ConsistencyLevel.Lease });
+  t.deepEqual([first?.isSettled, second?.isSettled], [false, true]);
 });
 
 test('a stale result, or one of a given revision, is not shared', (t) => {

@@ -6,7 +6,7 @@ import { valueIn } from './batch.js';
 import { type BulkErrorIn, BulkOutcomes } from './bulk-outcomes.js';
 import { checkTimeout } from './call-deadline.js';
 import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-backlog.js';
-import type { Call } from './calls/call.js';
+import { type Call, writesAnyKey } from './calls/call.js';
 import { transactionName } from './calls/repeated-writes.js';
 import { CallScheduler } from './calls/scheduler.js';
 import { type Capture, captureBytes, captureFields, captureTransaction } from './capture.js';
@@ -112,7 +112,7 @@ export abstract class CoreClient extends ManyMethods {
   beginClose(): void {
     this.isClosing = true;
     for (const backlog of this.backlogs.all) backlog.fail(closedError());
-    this.calls.closeWaiting((call) => !call.isHeldWrite && !isOfLease(call));
+    this.calls.closeWaiting((call) => !writesAnyKey(call) && !isOfLease(call));
   }
 
   /** @internal Throws CLOSED after `beginClose`. */

@@ -66,8 +66,6 @@ export abstract class Call {
   /** The position in the list of calls that wait, or in that of admitted calls. */
   slot = -1;
   admittedMs = 0;
-  /** Whether `HeldWrites` counts it. */
-  isHeldWrite = false;
   /** The lane of `Admission` in which it occupies a slot. */
   lane: unknown = undefined;
 
@@ -138,6 +136,9 @@ export type Turn = Call | Call[];
 export const isList = (access: Call['access']): access is readonly KeyAccess[] => Array.isArray(access);
 
 export const accessesOf = ({ access }: Call): readonly KeyAccess[] => (isList(access) ? access : [access]);
+
+export const writesAnyKey = ({ access }: Call): boolean =>
+  isList(access) ? access.some(({ isWrite }) => isWrite) : access.isWrite;
 
 export const isReady = (turn: Turn): boolean =>
   Array.isArray(turn) ? turn.some(isReady) : turn.state === CallState.Ready;

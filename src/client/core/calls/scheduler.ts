@@ -106,10 +106,9 @@ export class CallScheduler implements CallOwner {
     this.submitted = undefined;
     this.freeLane = undefined;
     if (call.state === CallState.Queued && call.mayBeStale) this.staleReads.add(call, nowMs);
-    if (lane === undefined) {
-      this.listOf(call).add(call);
-      this.heldWrites.add(call);
-    } else {
+    this.heldWrites.add(call, lane === undefined);
+    if (lane === undefined) this.listOf(call).add(call);
+    else {
       this.isBusy = true;
       this.start(call, nowMs);
       this.dispatch(lane, call, call, nowMs);

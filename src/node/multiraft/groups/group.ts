@@ -7,7 +7,7 @@
  * 3. While `installing`, the core's output is not taken, because the state machine is being replaced.
  * 4. Once `isRemoved`, none of its output reaches the log, the state machine or the network.
  */
-import { type Moment, type NodeId, noReplica, type ReplicaId, type ShardId } from '../../../base/index.js';
+import { type Moment, type NodeId, noReplica, type ReplicaId, type ShardId, withItem } from '../../../base/index.js';
 import type { ReplicaDifference } from '../../../protocol/wire/index.js';
 import type { BacklogState, Configuration, Raft } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
@@ -36,7 +36,7 @@ export class Group {
   /** When this follower last failed to serve gets (`follower-reads.ts`). Undefined if that was not recently. */
   laggedMs: number | undefined = undefined;
   readonly proposals: PendingProposal[] = [];
-  readonly waitingReads: WaitingReads[] = [];
+  waitingReads: WaitingReads[] = [];
   /** Writes that had no effect because a transaction had locked their keys (`locked-writes.ts`). */
   lockedWrites: LockedWrite[] = [];
   /** The on-disk log has been released at least up to this index. */
@@ -129,7 +129,8 @@ export class Group {
     const { waitingReads } = this;
     let at = waitingReads.length;
     while (at > 0 && (waitingReads[at - 1] as WaitingReads).index > waiting.index) at--;
-    waitingReads.splice(at, 0, waiting);
+    if (at < waitingReads.length) waitingReads.splice(at, 0, waiting);
+    else this.waitingReads = withItem(waitingReads, waiting);
   }
 
   /** Records when the proposals up to `index` became durable in the local log. Hot path. */

@@ -100,6 +100,30 @@ test('fences survive a restart, a snapshot and a split, and replicas keep equal 
   ]);
 });
 
+test('replicas agree on evicted fences and on those of a dropped bucket, after a snapshot and a split', async (t) => {
+  const [fixture, target] = [await StoreFixture.start(), await StoreFixture.start()];
+  const crowd = Array.from({ length: maxKeyFences + 1 }, (_, at) => fence(3, `k${at}`));
+  await fixture.apply(entry(...crowd, { ...fence(9), bucketId: 2 }));
+  const drop = { kind: CommandKind.DropBucket, bucketId: 2, key: '' };
+  t.deepEqual(await codes(fixture.apply(entry(put(4), drop, put(5)))), [okCode, okCode, Fenced]);
+  await fixture.sync();
+  const { path, metadata } = await fixture.stageSnapshot(target.files);
+  await target.store.installSnapshot(theShard, path, metadata);
+  await target.restart();
+  const late = [put(5), put(2, { key: 'k0' })];
+  for (const replica of [fixture, target]) {
+    t.deepEqual(await codes(replica.apply(entry(...late, fence(4, 'a')))), [Fenced, Fenced, okCode]);
+    await replica.sync();
+  }
+  t.deepEqual(target.dump(), fixture.dump());
+  const value = encodeSplitOrder({ at: 2 ** 16, into: shardId(2) }).toString('latin1');
+  await fixture.apply({ featureLevel, commands: [{ kind: CommandKind.Split, bucketId: 0, key: '', value }] });
+  const [half] = await new Promise<readonly AppliedEntry[]>((resolve) =>
+    fixture.store.apply(shardId(2), [entryAt(fixture.nextIndex, entry(...late))], resolve),
+  );
+  t.like(half?.outcomes, [{ code: Fenced }, { code: Fenced }]);
+});
+
 test('a fence expires by session time, which a clock that jumps ahead does not advance', async (t) => {
   const fixture = await StoreFixture.start();
   let timeMs = 100 * keyFenceLifetimeMs;

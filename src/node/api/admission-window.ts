@@ -27,6 +27,7 @@ export class AdmissionWindow {
   private baseMs = Number.POSITIVE_INFINITY;
   private factor = growthFactor;
   private quietResizes = 0;
+  private endedSinceStall = 0;
 
   constructor(
     readonly minSize: number,
@@ -38,12 +39,14 @@ export class AdmissionWindow {
   noteDuration(durationMs: number): void {
     if (durationMs >= minTimedOutMs) return;
     this.ended++;
+    this.endedSinceStall++;
     this.totalDurationMs += durationMs;
   }
 
   /** The requests from before the backlog are not timed. While only they end, nothing shows that growth would help. */
   noteUntimed(): void {
     this.factor = 1;
+    this.endedSinceStall++;
     this.quietResizes = 0;
   }
 
@@ -60,6 +63,17 @@ export class AdmissionWindow {
     this.totalDurationMs = 0;
     const size = this.size * (isLoopLagging ? shrinkFactor : this.factor);
     this.size = Math.max(this.minSize, Math.min(this.maxSize, Math.round(size)));
+  }
+
+  /**
+   * Takes out requests that wait for a shard that is down. If they filled the window while the node had time to spare, it
+   * doubles, so that the wait behind a burst of them grows only with the logarithm of its size.
+   */
+  removeStalled(weight: number, isLoopLagging: boolean): void {
+    const isIdle = !isLoopLagging && this.endedSinceStall < weight / 8;
+    if (isIdle && 2 * weight > this.size) this.size = Math.min(this.maxSize, 2 * this.size);
+    if (weight > 0) this.endedSinceStall = 0;
+    this.load -= weight;
   }
 
   /** Called when no request waits or is in progress. */

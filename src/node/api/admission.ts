@@ -209,12 +209,12 @@ export class Admission {
   }
 
   /** Called once a tick, so the older generation has been in progress for at least that long. */
-  private shedStalled(): void {
+  private shedStalled(isLoopLagging: boolean): void {
     const [older, stalled] = [this.older, this.stalled];
     if (older.load > 0 && (stalled.load >= stalledPerSlot * this.limits.maxRequests || !this.isShardDown())) return;
     older.isStalled = true;
     stalled.load += older.load;
-    this.window.load -= older.load;
+    this.window.removeStalled(older.load, isLoopLagging);
     this.older = this.younger;
     this.younger = newGeneration();
   }
@@ -328,7 +328,7 @@ export class Admission {
     const maxWaitMs = nowMs - this.budget.stoppingSinceMs >= maxStoppingMs ? 0 : usualWaitMs;
     if (longestWaitMs > maxWaitMs || nowMs >= this.nextExpiryMs) this.shed(nowMs, maxWaitMs);
     if (this.queue.length > 0) this.window.resize(isLoopLagging);
-    this.shedStalled();
+    this.shedStalled(isLoopLagging);
     this.startSoon();
   };
 

@@ -62,8 +62,8 @@ export const lifetimeMutants = {
 
   'stalled-transactions-fill-node'() {
     const shedStalled = NodeAdmission.prototype['shedStalled'];
-    NodeAdmission.prototype['shedStalled'] = function () {
-      if (!this['errors'].full.message.includes('transactions')) shedStalled.call(this);
+    NodeAdmission.prototype['shedStalled'] = function (isLoopLagging) {
+      if (!this['errors'].full.message.includes('transactions')) shedStalled.call(this, isLoopLagging);
     };
   },
 

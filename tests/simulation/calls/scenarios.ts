@@ -147,7 +147,9 @@ async function shardDown(stage: Stage): Promise<void> {
       const target = { bucket: 'sharded', key };
       return sdk.run({ target, limits: {}, put: putIntent(context, target), otherKeys: [] });
     };
-    await expectService(context, sdk, healthyKey, () => Promise.all(stuck.map(transact)), true);
+    // A node sheds up to eight windows. A transaction weighs two requests, and so does each of its resends.
+    const transacted = hasSmallWindows(world.seed) ? stuck.slice(0, 1.5 * smallWindow) : stuck;
+    await expectService(context, sdk, healthyKey, () => Promise.all(transacted.map(transact)), true);
   }
   await load(stage, 1000, 15);
   undo();

@@ -19,10 +19,15 @@ const stepMs = 100;
 const payload = Buffer.from([0, 0x80, 0xff]);
 
 /** Requests with the subject `down` take no capacity, and end after the default timeout. */
-function modelNode(perSecond: number, maxQueuedBytes = defaultMaxQueuedBytes) {
+function modelNode(
+  perSecond: number,
+  maxQueuedBytes = defaultMaxQueuedBytes,
+  limits = usualLimits,
+  isShardDown = false,
+) {
   const clock = new VirtualClock();
   const budget = new QueueBudget(maxQueuedBytes);
-  const admission = new Admission(clock, 'requests', usualLimits, budget);
+  const admission = new Admission(clock, 'requests', limits, budget, () => isShardDown);
   const running: Ticket[] = [];
   const started: { message: BusMessage; waitedMs: number }[] = [];
   const refused: { code: string; waitedMs: number }[] = [];
@@ -110,6 +115,21 @@ test('500 requests a second for a shard that is down do not hold up the other re
   });
   t.is(refused.length, 0);
   t.true(started.every(({ waitedMs }) => waitedMs <= 2 * stepMs));
+});
+
+test('a small window soon lets a request pass the same client’s burst to a shard that is down', async (t) => {
+  const { started, send, run } = modelNode(1000, defaultMaxQueuedBytes, { ...usualLimits, minRequests: 128 }, true);
+  send(4000, { subject: 'down' });
+  send(1);
+  await run(1);
+  t.is(started.at(-1)?.message.subject, 'up');
+});
+
+test('a shard that is down does not enlarge the window of a node that is merely slow', async (t) => {
+  const { admission, send, run } = modelNode(300, defaultMaxQueuedBytes, { ...usualLimits, minRequests: 128 }, true);
+  send(4000);
+  await run(2);
+  t.true(admission.load < 1500, `${admission.load}`);
 });
 
 test('a full queue refuses at once', (t) => {

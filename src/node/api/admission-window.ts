@@ -85,6 +85,7 @@ export class AdmissionWindow {
   forgetDurations(): void {
     this.factor = growthFactor;
     this.baseMs = Number.POSITIVE_INFINITY;
+    this.endedSinceStall = 0;
     this.ended = 0;
     this.totalDurationMs = 0;
   }

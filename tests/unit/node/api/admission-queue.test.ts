@@ -119,6 +119,9 @@ test('500 requests a second for a shard that is down do not hold up the other re
 
 test('a small window soon lets a request pass the same client’s burst to a shard that is down', async (t) => {
   const { started, send, run } = modelNode(1000, defaultMaxQueuedBytes, { ...usualLimits, minRequests: 128 }, true);
+  // The completions of an earlier backlog must not count.
+  send(200);
+  await run(1);
   send(4000, { subject: 'down' });
   send(1);
   await run(1);

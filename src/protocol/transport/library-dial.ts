@@ -44,22 +44,26 @@ class LibraryAttempt implements DialProgress {
   isGreeted = false;
   isEncrypted = false;
   lastError: string | undefined;
-  /** A proxy ends TLS, so the greeting does not mention it. The package cannot connect to such a server. */
-  isBehindTlsProxy = false;
+  /** The package cannot connect safely, or not at all, as when a proxy ends TLS and the greeting does not mention it. */
+  needsWireCode = false;
   private socket: Socket | undefined;
   private greeting = '';
+  /**
+   * TLS protects all that follows the greeting. The package does not ensure that: it stays in plain text if
+   * `tls_available` is merely truthy, and parses whatever arrived with the greeting as if TLS had protected it.
+   */
+  private isProtected = false;
   /** Set if this side has ended the attempt. */
   private refusal: Refusal | undefined;
 
   constructor(
     private readonly nats: NatsPackage,
     private readonly target: DialTarget,
-    private readonly requiresTls: boolean,
   ) {}
 
   /** The server offers TLS to an attempt without TLS options, so the package would verify it as "localhost". */
   get lacksTlsOptions(): boolean {
-    return this.isEncrypted && !this.requiresTls;
+    return this.isEncrypted && !this.target.wantsTls;
   }
 
   async run(): Promise<Attempt<LibraryConnection>> {
@@ -103,6 +107,7 @@ class LibraryAttempt implements DialProgress {
     await new Promise((resolve, reject) => socket.on('connect', resolve).on('error', reject).on('close', reject));
     this.hasConnected = true;
     this.isEncrypted = true;
+    this.isProtected = true;
     return this.nats.connect(this.connectOptions({ handshakeFirst: true, socket }));
   }
 
@@ -124,6 +129,7 @@ class LibraryAttempt implements DialProgress {
     if (info === undefined) return;
     this.isGreeted = true;
     this.isEncrypted = info.tls_required === true || info.tls_available === true;
+    this.isProtected = this.isEncrypted && this.greeting.indexOf('\r\n') === this.greeting.length - 2;
     // A server at its connection limit hangs up at once, and the package reports only its failed write.
     this.lastError = error && errorText(error);
   }
@@ -134,7 +140,7 @@ class LibraryAttempt implements DialProgress {
       servers: `${isIPv6(address) ? `[${address}]` : address}:${server.port}`,
       name: `${options.name} (${settings.lane})`,
       authenticator: (nonce) => this.credentials(nonce),
-      ...(this.requiresTls && { tls: { ...this.tlsOptions(), ...moreTls } }),
+      ...(this.target.wantsTls && { tls: { ...this.tlsOptions(), ...moreTls } }),
       // The package would query DNS directly, and miss the hosts file.
       resolve: false,
       reconnect: false,
@@ -157,6 +163,10 @@ class LibraryAttempt implements DialProgress {
   private credentials(nonce: string | undefined): Auth {
     this.isGreeted = true;
     if (this.lacksTlsOptions) throw new Error("the server's name is not verified");
+    if (this.target.wantsTls && !this.isProtected) {
+      this.needsWireCode = true;
+      throw new Error('the connection may not be encrypted');
+    }
     try {
       return this.target.login(nonce) as Auth;
     } catch (cause) {
@@ -172,7 +182,7 @@ class LibraryAttempt implements DialProgress {
     if (!(error instanceof NatsError)) return explain(this, 'code' in error ? error : new NotNatsError(error.message));
     switch (error.code) {
       case ErrorCode.ServerOptionNotAvailable:
-        this.isBehindTlsProxy = this.isEncrypted;
+        this.needsWireCode = this.isEncrypted;
         return withoutTls;
       case ErrorCode.Tls:
         return untrusted(error.chainedError ?? error);
@@ -198,12 +208,12 @@ async function openWithoutPackage(target: DialTarget): Promise<Attempt<Connectio
 async function open(nats: NatsPackage, target: DialTarget): Promise<Attempt<Connection>> {
   // The package parses the address as a URL, which cannot have an IPv6 zone.
   if (target.address.includes('%')) return openWithoutPackage(target);
-  const first = new LibraryAttempt(nats, target, target.wantsTls);
-  const outcome = await first.run();
+  const attempt = new LibraryAttempt(nats, target);
+  const outcome = await attempt.run();
   if (isConnection(outcome)) return outcome;
   // The package takes TLS options only together with the requirement of TLS.
-  if (first.lacksTlsOptions) return new LibraryAttempt(nats, target, true).run();
-  return first.isBehindTlsProxy ? openWithoutPackage(target) : outcome;
+  if (attempt.lacksTlsOptions) return open(nats, { ...target, wantsTls: true });
+  return attempt.needsWireCode ? openWithoutPackage(target) : outcome;
 }
 
 export const dialLibrary: Dial<Connection> = async (server, options, settings) => {

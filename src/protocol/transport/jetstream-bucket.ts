@@ -1,7 +1,7 @@
 /** Reads a JetStream key-value bucket, for migration to Ringraft. */
 import { messageOf, messageTtlOf, RingraftError } from '../../base/index.js';
 import type { BusMessage } from './bus.js';
-import { deliveryOf, JetStreamRequests, nanosPerMs } from './jetstream-requests.js';
+import { type ApiError, deliveryOf, JetStreamRequests, nanosPerMs, streamNotFound } from './jetstream-requests.js';
 import { connectNats } from './nats-bus.js';
 import type { NatsOptions } from './nats-options.js';
 
@@ -33,8 +33,8 @@ async function call<Answer>(requests: JetStreamRequests, subject: string, reques
   const [response] = await requests.gather(subject, request, 2 * fetchTimeoutMs, () => true);
   if (response === undefined) throw new Error(`no response to $JS.API.${subject}`);
   if (response.noResponders) throw new Error('the server or the account has no JetStream');
-  const answer = JSON.parse(response.payload.toString()) as Answer & { readonly error?: { description: string } };
-  if (answer.error !== undefined) throw new Error(answer.error.description);
+  const answer = JSON.parse(response.payload.toString()) as Answer & { readonly error?: ApiError };
+  if (answer.error !== undefined) throw Object.assign(new Error(answer.error.description), answer.error);
   return answer;
 }
 
@@ -91,7 +91,7 @@ export async function* readJetStreamBucket(options: NatsOptions, bucket: string)
     yield* entriesOf(new JetStreamRequests(bus), bucket);
   } catch (cause) {
     if (cause instanceof RingraftError) throw cause;
-    const isMissing = /stream not found/i.test(messageOf(cause));
+    const isMissing = (cause as ApiError).err_code === streamNotFound;
     const what = isMissing ? 'there is no such bucket' : messageOf(cause);
     throw new RingraftError(isMissing ? 'NOT_FOUND' : 'UNREACHABLE', `JetStream, bucket ${bucket}: ${what}`, { cause });
   } finally {

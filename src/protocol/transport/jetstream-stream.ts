@@ -10,7 +10,7 @@
  */
 import { isRingraftError, RingraftError, systemClock } from '../../base/index.js';
 import type { Bus, BusHeaders, BusMessage } from './bus.js';
-import { deliveryOf, JetStreamRequests, nanosPerMs } from './jetstream-requests.js';
+import { type ApiError, deliveryOf, JetStreamRequests, nanosPerMs, streamNotFound } from './jetstream-requests.js';
 import { connectNats } from './nats-bus.js';
 import type { NatsOptions } from './nats-options.js';
 
@@ -50,7 +50,6 @@ type ConsumerInfo = {
   readonly config: { readonly max_batch?: number };
   readonly delivered: { readonly consumer_seq: number; readonly stream_seq: number };
 };
-type ApiError = { readonly code: number; readonly err_code?: number; readonly description: string };
 
 const maxPageMessages = 2048;
 const maxPageBytes = 4 * 1024 * 1024;
@@ -61,7 +60,6 @@ const quietMs = 1000;
 const maxConcurrentProbes = 32;
 const consumerNotFound = 10014;
 const messageNotFound = 10037;
-const streamNotFound = 10059;
 
 class Stream {
   private readonly requests: JetStreamRequests;

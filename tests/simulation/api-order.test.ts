@@ -6,7 +6,7 @@ import test from '#ava';
 import { RingraftError } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import { abortSignal, type WriteOptions } from '../../src/client/core/index.js';
-import type { Bus } from '../../src/protocol/transport/index.js';
+import { type Bus, Inbox } from '../../src/protocol/transport/index.js';
 import { contentTypeHeader, encodePublicAnswer, keyBatchHeader } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
@@ -233,5 +233,25 @@ test(
     await all([client.revoke(bucket, '{job}'), client.grant(bucket, '{job}', 60_000)]);
     await deliverHeld();
     t.truthy(await s.wait(client.lease(bucket, '{job}')));
+  }),
+);
+
+test(
+  'a batch is not refused as a whole if its writes of a repeated key take effect',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const inbox = new Inbox(s.cluster.network.connect('plain', s.client.life), s.client.life.clock);
+    const incr = { op: 'incr', key: 'k' };
+    const body = JSON.stringify({ ops: [incr, incr, { op: 'get', key: 'other', timeoutMs: 100 }] });
+    const response = inbox.request('kv.batch.late', Buffer.from(body), 10_000);
+    // The get gives up looking for the bucket before it exists, and the increments find it.
+    await s.run(150);
+    await s.ask({ op: 'createBucket', name: 'late' });
+    const { results = [] } = JSON.parse((await s.wait(response)).payload.toString());
+    t.deepEqual(
+      results.map(({ error }: { error?: RingraftError }) => error?.code ?? 'ok'),
+      ['ok', 'ok', 'NOT_FOUND'],
+    );
+    t.is((await s.wait(s.client.raw.get('late', 'k')))?.value.toString(), '2');
   }),
 );

@@ -104,10 +104,7 @@ export class BatchRun {
       results[at] = settled;
     };
     const [ofSingle] = await Promise.all([
-      this.serving.client.batch(
-        this.bucket,
-        single.map((at) => (this.items[at] as Item).asked),
-      ),
+      this.runSingle(single.map((at) => (this.items[at] as Item).asked)),
       this.runRound(
         first.filter((at) => this.chains.has(at)),
         keep,
@@ -120,6 +117,13 @@ export class BatchRun {
     // These results are encoded on arrival, so that a large round retains no values.
     for (const round of later) await this.runRound(round, (at, settled) => this.settle(at, this.outcome(at, settled)));
     return this.answer();
+  }
+
+  /** A bucket that cannot be looked up fails the whole batch, unless the chains that run meanwhile may still find it. */
+  private runSingle(operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
+    const results = this.serving.client.batch(this.bucket, operations);
+    if (this.chains.size === 0) return results;
+    return results.catch((error: Error) => operations.map(() => ({ ok: false, error })));
   }
 
   /** Runs a key's batch, whose values are expected to fit, in one round. Its results omit the key. */

@@ -87,6 +87,14 @@ for (const [login, grants] of Object.entries(logins)) {
     t.is(timers.leftover, undefined);
   });
 
+  if (grants !== undefined) {
+    check('close lets a bulk write that is gathered for a batch go first', async (t, s, { store }) => {
+      const pairs = ['web.a', 'web.b', 'web.c'].map((key) => [key, 'v'] as const);
+      await s.wait(Promise.allSettled([store.bucket('sharded').putMany(pairs), store.close()]));
+      t.is(await s.wait(s.client.raw.count('sharded')), 3);
+    });
+  }
+
   check('close ends the retries of an outage', async (t, s, { store, bus, timers }) => {
     const bucket = store.bucket('sharded');
     bus.isDeaf = true;

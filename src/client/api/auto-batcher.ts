@@ -60,6 +60,10 @@ export class AutoBatcher implements Carrier, AttemptHandler {
     else this.deps.exchange.sendAlone(pending, nowMs);
   }
 
+  get isGatheringBulk(): boolean {
+    return [...this.due.keys()].some((bulk) => bulk !== undefined);
+  }
+
   private mayBatch(pending: PendingKeyRequest, nowMs: number): boolean {
     const { apiCall, call, subject, traceparent, overflows } = pending;
     const { forms, bucket } = this.place;

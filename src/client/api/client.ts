@@ -111,7 +111,7 @@ export class RequestsClient extends CoreClient implements KeyClient {
   private async shutDown(): Promise<void> {
     const { bus, ownsBus } = this.parts;
     this.beginClose();
-    const writes = this.calls.finishWrites();
+    const writes = this.calls.finishWrites(this.transport.isGatheringBulk);
     if (writes !== undefined) await writes;
     this.snapshots.releaseAll();
     this.calls.close();

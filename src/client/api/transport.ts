@@ -97,6 +97,11 @@ export class ApiTransport implements Transport {
     await this.deps.bus.flush('client');
   }
 
+  /** Whether a bulk call waits for the end of the turn, to leave in batches. */
+  get isGatheringBulk(): boolean {
+    return [...this.batchers.values()].some((batcher) => batcher.isGatheringBulk);
+  }
+
   isConnected(): boolean {
     return this.deps.bus.isConnected('client');
   }

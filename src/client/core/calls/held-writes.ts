@@ -28,8 +28,8 @@ export class HeldWrites {
   }
 
   /** Resolves when all writes have ended, or after a short time. Undefined if none was held. */
-  untilEnded(clock: Clock): Promise<void> | undefined {
-    if (!this.hasHeld) return undefined;
+  untilEnded(clock: Clock, isTransportHolding: boolean): Promise<void> | undefined {
+    if (this.unsettled === 0 || !(this.hasHeld || isTransportHolding)) return undefined;
     this.ended ??= new AbortController();
     return pauseUnlessAborted(clock, maxCloseWaitMs, this.ended.signal);
   }

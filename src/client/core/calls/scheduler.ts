@@ -157,8 +157,8 @@ export class CallScheduler implements CallOwner {
   }
 
   /** What to wait for before the connection is closed, if anything (see `HeldWrites`). */
-  finishWrites(): Promise<void> | undefined {
-    return this.heldWrites.untilEnded(this.deps.clock);
+  finishWrites(isTransportHolding = false): Promise<void> | undefined {
+    return this.heldWrites.untilEnded(this.deps.clock, isTransportHolding);
   }
 
   /** Fails the calls that wait. The transport fails those that it has. */

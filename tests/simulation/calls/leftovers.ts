@@ -16,6 +16,7 @@ export function leftByReaders({ site }: Context): string | undefined {
   for (const { id, store, services } of site.cluster.members) {
     const waiting = services?.running?.watches.waiting ?? 0;
     if (waiting > 0) return `${id} holds ${waiting} watch requests`;
+    // biome-ignore lint/complexity/useLiteralKeys: the member is private
     if (store !== undefined && store.views['views'].size > 0) return `${id} holds a snapshot`;
   }
   return undefined;

@@ -12,6 +12,7 @@ import {
   encodeOperationBatch,
   type MapBucket,
   maxSessionReadBytes,
+  maxSessionValueBytes,
   nodeSubject,
   type Operation,
   OperationKind,
@@ -58,6 +59,7 @@ async function begin(s: ClusterScenario) {
     for (const result of decodeResultBatch(payload).results) waiting.get(result.requestId)?.(result);
   });
   let last = 1;
+  let ackedBelow = 1;
   /** Sends the operations as one key's batch. Call sequence 1 is left for late writes. */
   function send(...batch: Fields[]): Promise<OperationResult[]> {
     const operations = batch.map((fields, at) => {
@@ -65,7 +67,7 @@ async function begin(s: ClusterScenario) {
       return putOperation({ requestId: ++last, sequence: last, callSequence: last, predecessor, ...fields });
     });
     const { id } = s.cluster.leaderOf(1 as ShardId) as SimNode;
-    const payload = encodeOperationBatch({ clientId: '12345678', ackedBelow: 1, mapEpoch: s.map.epoch, operations });
+    const payload = encodeOperationBatch({ clientId: '12345678', ackedBelow, mapEpoch: s.map.epoch, operations });
     bus.publish('client', nodeSubject(s.map.cluster, id), payload, { replyTo });
     return Promise.all(
       operations.map(({ requestId }) => new Promise<OperationResult>((resolve) => waiting.set(requestId, resolve))),
@@ -75,7 +77,10 @@ async function begin(s: ClusterScenario) {
   const codes = async (...batch: Fields[]) => codesOf(await run(...batch));
   const late = async (fields: Fields) => (await codes({ ...fields, callSequence: 1 }))[0];
   const value = async () => String((await run(get))[0]?.value);
-  return { send, run, codes, late, value };
+  const acknowledge = (): void => {
+    ackedBelow = last + 1;
+  };
+  return { send, run, codes, late, value, acknowledge };
 }
 
 test(
@@ -168,6 +173,24 @@ test(
     await run(put('x'.repeat(maxSessionReadBytes + 1)));
     t.deepEqual(await codes(get, put('6')), [ReadTooLarge, OutOfOrder]);
     t.deepEqual(await codes({ ...get, ...ownId }, put('7')), [okCode, okCode]);
+  }),
+);
+
+test(
+  'a shard keeps a bounded number of bytes for the logged reads of its sessions',
+  clusterScenario(small, async (t, s) => {
+    const { run, codes, acknowledge } = await begin(s);
+    const value = 'x'.repeat(maxSessionReadBytes);
+    await run(put(value));
+    const gets = Array.from({ length: 128 }, () => get);
+    for (let bytes = 0; bytes < maxSessionValueBytes; bytes += gets.length * value.length) {
+      t.deepEqual(new Set(await codes(...gets)), new Set([okCode]));
+    }
+    t.deepEqual(await codes(get, put('1')), [ReadTooLarge, OutOfOrder]);
+    t.deepEqual(await codes({ ...get, ...ownId }, put('1'), get, put(value)), [okCode, okCode, okCode, okCode]);
+    acknowledge();
+    await run(fence);
+    t.deepEqual(await codes(get, put('2')), [okCode, okCode]);
   }),
 );
 

@@ -20,6 +20,16 @@ export const isLoggedRead = (kind: OperationKind): boolean =>
 
 /** The largest value of a logged read in a session. Sessions are in memory, whereas request ids are on disk. */
 export const maxSessionReadBytes = 4096;
+/**
+ * While the sessions of a shard hold this many bytes of values, its leader permits only logged reads of tiny values.
+ * A client that has left never acknowledges its last results, so they stay until its session expires.
+ */
+export const maxSessionValueBytes = 8 * 1024 * 1024;
+const maxTinyReadBytes = 32;
+
+/** The largest value of a logged read in a session, given the size of the values that the shard's sessions hold. */
+export const sessionReadLimit = (heldBytes: number): number =>
+  heldBytes < maxSessionValueBytes ? maxSessionReadBytes : maxTinyReadBytes;
 
 /** The `expectedValue` of a logged get whose client has the value already, so that the shard need not remember it. */
 export const digestOfValue = (value: Buffer): Buffer => createHash('sha256').update(value).digest();

@@ -42,6 +42,10 @@ export const featureCases: LimitCases = {
     file: 'tests/unit/storage/state-machine/call-order.test.ts',
     title: 'the reads of one entry return a bounded number of bytes',
   },
+  'values in the sessions of a shard': {
+    file: 'tests/simulation/logged-order.test.ts',
+    title: 'a shard keeps a bounded number of bytes for the logged reads',
+  },
   'value of a logged read without a request id': {
     file: 'tests/simulation/logged-order.test.ts',
     title: 'a batch stops behind an operation that is refused',

@@ -13,7 +13,6 @@ import {
   type CommandBatch,
   CommandKind,
   encodeCommandBatch,
-  maxSessionReadBytes,
   OperationKind,
   type SessionReference,
 } from '../../../protocol/wire/index.js';
@@ -131,8 +130,9 @@ export class CommandBuilder {
 
   /**
    * `nowMs` is the leader's wall clock, which all replicas use when they apply the command. `maxValueBytes` limits the
-   * size of the resulting value, and `maxVersions` the number of versions kept. `fullBuckets` lists the buckets to
-   * which the command may add nothing. Returns false, and adds nothing, if it cannot follow its predecessor.
+   * size of an append's result, or of a logged read in a session. `maxVersions` limits the number of versions kept.
+   * `fullBuckets` lists the buckets to which the command may add nothing. Returns false, and adds nothing, if it cannot
+   * follow its predecessor.
    */
   add(
     pending: PendingOperation,
@@ -171,7 +171,7 @@ export class CommandBuilder {
     if (stamp !== undefined) command.stamp = stamp;
     if (operation.keepsTtl === true) command.keepsTtl = true;
     if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
-    if (kind === CommandKind.Get && !isItsOwn) command.maxValueBytes = maxSessionReadBytes;
+    if (kind === CommandKind.Get && !isItsOwn) command.maxValueBytes = maxValueBytes;
     if (callSequence) addCallOrder(command, pending, callSequence);
     const current = this.reserve(command, bytes, nowMs);
     if (current === undefined) return false;

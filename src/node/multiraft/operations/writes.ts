@@ -26,6 +26,7 @@ import {
   OrderRefusal,
   okCode,
   type SessionReference,
+  sessionReadLimit,
 } from '../../../protocol/wire/index.js';
 import type { Entry } from '../../../raft/index.js';
 import {
@@ -153,7 +154,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     bucket: MapBucket | undefined,
     wallMs: number,
   ): void {
-    const maxValueBytes = pending.operation.kind === OperationKind.Append ? appendLimitOf(this.parts, bucket) : 0;
+    const maxValueBytes = this.valueLimitOf(group, pending, bucket);
     const fullBuckets = this.parts.bounds?.admit(group, pending.operation);
     if (group.builder.oldBytesOf === undefined) this.weighOldValues(group);
     if (!group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets)) {
@@ -163,6 +164,14 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     const valueBytes = pending.operation.value.length;
     if (typeof pending.replyTo === 'string') this.pacing.noteWrite(valueBytes);
     else this.pacing.noteLocalWrite(valueBytes, this.parts.answers.inflightWrites);
+  }
+
+  private valueLimitOf({ shardId }: Group, { operation }: PendingOperation, bucket: MapBucket | undefined): number {
+    const { parts } = this;
+    if (operation.kind === OperationKind.Append) return appendLimitOf(parts, bucket);
+    return operation.kind === OperationKind.LoggedGet
+      ? sessionReadLimit(parts.store.calls.sessionValueBytes(shardId))
+      : 0;
   }
 
   private weighOldValues({ builder, shardId }: Group): void {

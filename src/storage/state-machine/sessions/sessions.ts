@@ -28,6 +28,8 @@ export const expiredOutcome: Outcome = { code: codeNumber('SESSION_EXPIRED'), re
 const firstFrom = (sequences: readonly number[], sequence: number): number =>
   lowerBound(sequences, (other) => other < sequence);
 
+const valueBytesOf = (outcome: Outcome | undefined): number => outcome?.oldValue?.length ?? 0;
+
 const sessionHeadBytes = clientIdBytes + 16;
 
 /**
@@ -36,6 +38,8 @@ const sessionHeadBytes = clientIdBytes + 16;
  */
 export class Session {
   ackedBelow = 0;
+  /** The total size of the values in its outcomes. */
+  valueBytes = 0;
   private sequences: number[] = [];
   private outcomes: Outcome[] = [];
 
@@ -61,13 +65,14 @@ export class Session {
   remember(sequence: number, outcome: Outcome, maxOutcomes: number): void {
     const { sequences, outcomes } = this;
     const at = this.placeOf(sequence);
+    this.valueBytes += valueBytesOf(outcome);
     if (at === sequences.length) {
       this.sequences = withItem(sequences, sequence);
       this.outcomes = withItem(outcomes, outcome);
     } else {
       const replaced = sequences[at] === sequence ? 1 : 0;
       sequences.splice(at, replaced, sequence);
-      outcomes.splice(at, replaced, outcome);
+      this.valueBytes -= valueBytesOf(outcomes.splice(at, replaced, outcome)[0]);
     }
     while (this.sequences.length > maxOutcomes) {
       this.ackedBelow = Math.max(this.ackedBelow, (this.sequences[0] as number) + 1);
@@ -85,6 +90,7 @@ export class Session {
 
   private dropFirst(count: number): void {
     if (count === 0) return;
+    for (let at = 0; at < count && this.valueBytes > 0; at++) this.valueBytes -= valueBytesOf(this.outcomes[at]);
     this.sequences = withoutFirst(this.sequences, count);
     this.outcomes = withoutFirst(this.outcomes, count);
   }
@@ -124,6 +130,8 @@ export class SessionTable {
   private newest: Session | undefined;
   /** No session can time out before session time passes this value. */
   private noneIdleUntilMs = 0;
+  /** The sum of its sessions' `valueBytes`. */
+  valueBytes = 0;
 
   constructor(private readonly limits: SessionLimits = defaultSessionLimits) {}
 
@@ -140,7 +148,9 @@ export class SessionTable {
    * client's parked session, if any. The caller must call `makeSpace` afterwards.
    */
   touch(clientId: string, ackedBelow: number, nowMs: number, known?: Session): void {
-    const session = this.find(clientId) ?? known ?? new Session(clientId, nowMs);
+    const present = this.find(clientId);
+    const session = present ?? known ?? new Session(clientId, nowMs);
+    this.valueBytes -= present?.valueBytes ?? 0;
     if (session !== this.newest) {
       this.sessions.delete(clientId);
       this.sessions.set(clientId, session);
@@ -148,6 +158,7 @@ export class SessionTable {
     }
     session.lastUsedMs = nowMs;
     session.acknowledge(ackedBelow);
+    this.valueBytes += session.valueBytes;
   }
 
   /** Drops sessions that have timed out, and evicts those beyond the limit. `park` is called for the evicted ones. */
@@ -159,13 +170,16 @@ export class SessionTable {
       if (nowMs <= this.noneIdleUntilMs && this.sessions.size <= maxSessions) return;
       if (nowMs <= this.noneIdleUntilMs) park?.(session);
       this.sessions.delete(session.clientId);
+      this.valueBytes -= session.valueBytes;
       if (session === this.newest) this.newest = undefined;
     }
   }
 
   /** The session must be in the table. */
   remember(session: Session, sequence: number, outcome: Outcome): void {
+    this.valueBytes -= session.valueBytes;
     session.remember(sequence, outcome, this.limits.maxOutcomes);
+    this.valueBytes += session.valueBytes;
   }
 
   /** The format is the count, then the sessions in order of use. */
@@ -183,11 +197,13 @@ export class SessionTable {
     this.sessions = new Map();
     this.newest = undefined;
     this.noneIdleUntilMs = 0;
+    this.valueBytes = 0;
     const count = encoded.readUInt32BE(0);
     let at = 4;
     for (let i = 0; i < count; i++) {
       const { session, end } = decodeSession(encoded, at);
       this.sessions.set(session.clientId, session);
+      this.valueBytes += session.valueBytes;
       at = end;
     }
   }

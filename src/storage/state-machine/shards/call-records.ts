@@ -32,6 +32,11 @@ export class CallRecords {
     return count;
   }
 
+  /** The size of the values that the shard's sessions hold in memory. */
+  sessionValueBytes(shardId: ShardId): number {
+    return this.shards.get(shardId)?.sessions.valueBytes ?? 0;
+  }
+
   isFenced(shardId: ShardId, name: KeyName, writer: number, callSequence: number): boolean {
     return this.shards.get(shardId)?.fences.refuses(name, writer, callSequence) === true;
   }

@@ -155,3 +155,23 @@ test('a session behaves like a map of all its sequences, whatever their order', 
   });
   fc.assert(property, { numRuns: 150 });
 });
+
+test('the size of the values follows outcomes that are replaced, acknowledged, parked and decoded', (t) => {
+  const table = new SessionTable({ maxSessions: 1, maxOutcomes: 3, idleMs: 100 });
+  const read = (bytes: number): Outcome => ({ ...outcome(1), oldValue: Buffer.alloc(bytes) });
+  touch(table, 'client-1', 1, 1);
+  for (const [at, bytes] of [1, 10, 100, 1000].entries()) remember(table, 'client-1', at + 1, read(bytes));
+  t.is(table.valueBytes, 1110);
+  remember(table, 'client-1', 3, read(200));
+  touch(table, 'client-1', 3, 2);
+  t.is(table.valueBytes, 1200);
+  table.decode(table.encode());
+  t.is(table.valueBytes, 1200);
+  const parked = table.find('client-1');
+  touch(table, 'client-2', 1, 3);
+  t.is(table.valueBytes, 0);
+  table.touch('client-1', 4, 4, parked);
+  t.is(table.valueBytes, 1000);
+  table.makeSpace(200);
+  t.is(table.valueBytes, 0);
+});

@@ -6,6 +6,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t from '#tap';
+import { systemClock } from '../../src/base/index.js';
 import { connectRequests } from '../../src/client/api/index.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
@@ -57,18 +58,32 @@ async function stepsOf(traceId: string, count: number): Promise<readonly string[
     .sort();
 }
 
+/** Stops the clients' clock, because they resend a slow request, and every request has its own span. */
+async function withoutResends(calls: () => Promise<unknown>): Promise<void> {
+  const { nowMs } = systemClock;
+  const stoppedMs = nowMs();
+  systemClock.nowMs = () => stoppedMs;
+  try {
+    await calls();
+  } finally {
+    systemClock.nowMs = nowMs;
+  }
+}
+
 t.test('a call of the direct client is traced', async (t) => {
   const store = await connect({ servers: cluster.nats.url, traceparent });
   const bucket = store.bucket('default');
   const [one, other] = ['1'.repeat(32), '2'.repeat(32)];
   await bucket.put('untraced', 'x');
-  await Promise.all([
-    within(one, () => bucket.put('a', '1')),
-    within(other, async () => {
-      await bucket.getMany(['a', 'b']);
-      await bucket.put('a', '2', { ifRevision: 999 }).catch(() => {});
-    }),
-  ]);
+  await withoutResends(() =>
+    Promise.all([
+      within(one, () => bucket.put('a', '1')),
+      within(other, async () => {
+        await bucket.getMany(['a', 'b']);
+        await bucket.put('a', '2', { ifRevision: 999 }).catch(() => {});
+      }),
+    ]),
+  );
   t.same(await stepsOf(one, 1), ['put default']);
   t.same(await stepsOf(other, 3), ['get default', 'get default', 'put default failed']);
   await store.close();
@@ -78,7 +93,7 @@ t.test('a call on the public subjects is traced', async (t) => {
   const bus = await connectNats({ servers: [cluster.nats.url], name: 'test' }, ['client']);
   const client = connectRequests(bus, { prefix: 'kv', ownsBus: true, traceparent });
   const traceId = '3'.repeat(32);
-  await within(traceId, () => client.put('default', 'a', '3'));
+  await withoutResends(() => within(traceId, () => client.put('default', 'a', '3')));
   t.same(await stepsOf(traceId, 1), ['put default']);
   await client.close();
 });

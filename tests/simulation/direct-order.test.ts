@@ -125,6 +125,19 @@ test(
 );
 
 test(
+  'puts and gets still share messages once the shard refuses to remember a value',
+  clusterScenario(small, async (t, s) => {
+    const { link, get, put, append, all } = await begin(s);
+    const values = Array.from({ length: 200 }, (_, at) => `${at}`.padEnd(100, '.'));
+    const refused = [put(''), append('x'.repeat(5000)), get()];
+    const outcomes = await all([...refused, ...values.flatMap((value) => [put(value), get()])]);
+    t.deepEqual(outcomes, ['ok', 'ok', 'x'.repeat(5000), ...values.flatMap((value) => ['ok', value])]);
+    // The chains double in length after the refusal.
+    t.true(link.messages <= 12, `${link.messages} messages`);
+  }),
+);
+
+test(
   'a write that timed out or was aborted, alone or in a batch, never lands after a later one',
   clusterScenario(small, async (t, s) => {
     const { link, get, put, all, deliverHeld } = await begin(s);

@@ -56,12 +56,12 @@ export type KeyBatchDeps = {
   readonly order: CallOrdering;
 };
 
-/** The large value of a put, which the gets behind it in a chain expect to find. */
+/** The value of a put, which the gets behind it in a chain expect to find, so that the shard need not remember it. */
 type ExpectedValue = { readonly value: Buffer; readonly digest: Buffer };
 
 /** Copies the value, because a borrowed one may change once its put has ended. */
-const expectedAfter = ({ method, value }: KeyCall): ExpectedValue | undefined =>
-  method.kind === OperationKind.Put && value.length > maxSessionReadBytes
+const expectedAfter = ({ method, value }: KeyCall, logsReads: boolean): ExpectedValue | undefined =>
+  method.kind === OperationKind.Put && (!logsReads || value.length > maxSessionReadBytes)
     ? { value: Buffer.from(value), digest: digestOfValue(value) }
     : undefined;
 
@@ -279,7 +279,7 @@ export class KeyBatch {
         write = member.call;
         expected = undefined;
       } else if (member.call.method.kind === OperationKind.Get) {
-        expected ??= write && expectedAfter(write);
+        expected ??= write && expectedAfter(write, this.logsReads);
         member.expected = expected;
         expectedBytes += expected?.value.length ?? 0;
         if (expectedBytes > maxExpectedBytes) break;

@@ -246,3 +246,20 @@ test(
     t.is((await all(calls))[1], 'ok');
   }),
 );
+
+test(
+  'a strict removal in a leaderless bucket, which reads first, is not overtaken by later writes',
+  clusterScenario(small, async (t, s) => {
+    const { client, get, put, all } = await begin(s, { mode: 'leaderless', merge: 'newest' });
+    const remove = () => client.delete(bucket, 'k', { strict: true });
+    await all([put('a'), remove(), put('b')]);
+    t.is(await s.wait(get({ readQuorum: 3 })), 'b');
+    // A burst that is too long to keep its order still ends with its last value.
+    const hasty = { timeoutMs: 500 };
+    await all(Array.from({ length: 100 }, (_, at) => [remove(), put(`${at}`, hasty)]).flat());
+    t.is(await s.wait(get({ readQuorum: 3 })), '99');
+    await s.ask({ op: 'createBucket', name: 'tags', mode: 'leaderless', merge: 'set', strict: true });
+    await all([client.add('tags', 'k', 'm'), client.remove('tags', 'k', 'm'), client.add('tags', 'k', 'm')]);
+    t.deepEqual((await s.wait(client.members('tags', 'k'))).members.map(String), ['m']);
+  }),
+);

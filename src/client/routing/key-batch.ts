@@ -129,6 +129,17 @@ const isWrite = ({ call }: Member): boolean => call.isWrite;
 const isLoggable = ({ method: { kind }, options }: KeyCall): boolean =>
   (kind === OperationKind.Get || kind === OperationKind.Exists) && options.revision === undefined;
 
+const additions: ReadonlySet<OperationKind> = new Set([
+  OperationKind.Put,
+  OperationKind.Increment,
+  OperationKind.Add,
+  OperationKind.Enable,
+]);
+
+/** Whether a leaderless write's coordinator may read other replicas before it writes, while later writes do not wait. */
+const mayReadFirst = ({ method, options }: KeyCall, { merging }: MapBucket): boolean =>
+  options.context != null || ((options.strict ?? merging?.isStrict) === true && !additions.has(method.kind));
+
 function turnIntoLoggedRead(operation: Operation, call: KeyCall, bucket: MapBucket): void {
   const replicaOptions = replicaOptionsOf(call, bucket);
   if (replicaOptions !== undefined) checkReplicaOptions(operation, replicaOptions);
@@ -259,12 +270,20 @@ export class KeyBatch {
     const writes = isLate ? members.filter(isWrite) : takeWhile(members, isWrite);
     const [write] = writes;
     if (write === undefined) for (const read of takeWhile(members, (member) => !isWrite(member))) this.startAlone(read);
-    else if (bucket.merging !== undefined) for (const member of writes) this.startAlone(member);
+    else if (bucket.merging !== undefined)
+      for (const member of this.leaderlessRound(writes, bucket, isLate)) this.startAlone(member);
     else {
       // A write that turns into a transaction would be overtaken by the rest of its message.
       const mayBeOvertaken = !isLate && bucket.indexes?.some(({ unique }) => unique !== undefined) === true;
       if (mayBeOvertaken || !this.startChain(writes, bucket, false)) this.startAlone(write);
     }
+  }
+
+  /** The round ends with a write that later ones could overtake: the first such write, or the last if time is short. */
+  private leaderlessRound(writes: readonly Member[], bucket: MapBucket, isLate: boolean): readonly Member[] {
+    const isSlow = ({ call }: Member): boolean => mayReadFirst(call, bucket);
+    const at = isLate ? writes.findLastIndex(isSlow) : writes.findIndex(isSlow);
+    return at < 0 ? writes : writes.slice(0, at + 1);
   }
 
   /** Sends the candidates up to the first one that cannot be part of a chain. Returns whether there were any. */

@@ -121,6 +121,11 @@ export const orderMutants = {
     };
   },
 
+  /** A strict removal in a leaderless bucket is sent together with the writes after it. */
+  'strict-removal-overtaken'() {
+    KeyBatch.prototype['leaderlessRound'] = (writes) => writes;
+  },
+
   'overtaken-call-resent'() {
     ApiKeyBatch.prototype['failOvertaken'] = () => {};
   },

@@ -186,10 +186,11 @@ export class StoreProgram {
     const bucket = this.bucket('leaderless');
     const key = `web.${context.ledger.nextNumber()}`;
     try {
-      const puts = Promise.all(numbered('v', 4).map((value) => bucket.put(key, value)));
-      const [, entry] = await Promise.all([puts, bucket.get(key, { readQuorum: 3 })]);
+      const puts = numbered('v', 3).map((value) => bucket.put(key, value));
+      const writes = Promise.all([...puts, bucket.delete(key, { strict: true }), bucket.put(key, 'v3')]);
+      const [, entry] = await Promise.all([writes, bucket.get(key, { readQuorum: 3 })]);
       if (context.isHealthy && entry?.value !== 'v3')
-        throw new Violation('order', `${key} in leaderless: a get after the puts of v0 to v3 shows ${entry?.value}`);
+        throw new Violation('order', `${key} in leaderless: a get after the put of v3 shows ${entry?.value}`);
     } catch (error) {
       context.excuse('a leaderless call', error);
     }

@@ -200,6 +200,8 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'stale-refusal-trusted': calls('application', 'episodes', ['happened']),
   'unseen-snapshot-kept': calls('application', 'episodes', ['leftover']),
   'aborted-scan-awaits-page': calls('direct', 'episodes', ['leftover']),
+  'strict-removal-overtaken': calls('direct', 'healthy', ['order']),
+  'lost-kv-write-blocks-key': calls('kv', 'episodes', ['starvation']),
   'lost-write-blocks-key': calls('application', 'episodes', ['starvation']),
   'batch-shares-timeout': calls('kv', 'episodes', ['result']),
   'renewals-not-urgent': calls('application', 'episodes', ['starvation']),

@@ -34,6 +34,7 @@ import {
   timeoutFactor,
   usualTimeoutMs,
 } from './requester.js';
+import type { BlockingWrite } from './resending.js';
 import type { NatsHeaders } from './types.js';
 
 /** Up to this many calls are sent one after the other where a batch is impossible or might be lost. */
@@ -44,6 +45,7 @@ const defaultMaxPayloadBytes = 1024 * 1024;
 /** A call that has waited longer tells the node its timeout, even if that is the default. */
 const negligibleWaitMs = 100;
 const minExpiryIntervalMs = 5;
+const probeTimeoutMs = 1000;
 
 const hasOption = ({ request }: KvCall, header: string): boolean => request.options[header] !== undefined;
 
@@ -60,6 +62,8 @@ export class KeyTurn {
   /** Whether puts and deletes may share a batch, which takes the subject of transactions. */
   private mayMix = true;
   private timer: Timer | undefined;
+  /** Shared by the writes that are in flight together. */
+  private probing: Promise<unknown> | undefined;
 
   /** `calls` shrinks to those that are not settled. */
   constructor(private calls: readonly KvCall[]) {
@@ -174,6 +178,25 @@ export class KeyTurn {
     };
   }
 
+  /** `last` is the last call of a request. */
+  private blockingWrite(last: KvCall): BlockingWrite {
+    return { isBlocking: () => this.isBlocking(last), probe: () => this.probe() };
+  }
+
+  private isBlocking(last: KvCall): boolean {
+    const unsettled = this.calls.findLast((call) => !call.isSettled);
+    return unsettled !== undefined && (unsettled.sequence > last.sequence || unsettled.hasSuccessor);
+  }
+
+  private probe(): Promise<unknown> {
+    const options = { [requestHeaders.consistency]: 'linearizable', [requestHeaders.available]: false };
+    const request = { operation: 'exists', bucket: this.bucket.name, key: this.key, options };
+    this.probing ??= this.requester.ask({ ...request, timeoutMs: probeTimeoutMs }).finally(() => {
+      this.probing = undefined;
+    });
+    return this.probing;
+  }
+
   private async sendTogether(calls: readonly KvCall[]): Promise<void> {
     await Promise.all(calls.map((call) => this.sendOne(call)));
     if (calls.length > 1 || !this.isDerivable(calls[0] as KvCall)) this.current = undefined;
@@ -185,7 +208,8 @@ export class KeyTurn {
     try {
       const headers = requester.newHeaders() ?? (await this.fetchHeaders([call]));
       if (!this.isLive(call)) return;
-      const request = { operation, bucket: this.bucket.name, key, payload, headers, options: this.begin(call) };
+      const [options, write] = [this.begin(call), this.blockingWrite(call)];
+      const request = { operation, bucket: this.bucket.name, key, payload, headers, options, write };
       this.succeed(call, await requester.ask(request, this.nodeTimeMs([call])));
     } catch (error) {
       if (!call.isWrite && isMissingKey(error)) this.succeed(call, null);
@@ -204,7 +228,8 @@ export class KeyTurn {
     });
     const { op } = list[0] as RawWrite;
     const operation = list.every((write) => write.op === op) ? op : 'txn';
-    const request = { operation, bucket: this.bucket.name, key, headers, options: { [rawBatchHeader]: true } };
+    const write = this.blockingWrite(calls.at(-1) as KvCall);
+    const request = { operation, bucket: this.bucket.name, key, headers, options: { [rawBatchHeader]: true }, write };
     try {
       const { data } = await requester.ask({ ...request, payload: encodeRawBatch(list) }, this.nodeTimeMs(writes));
       this.settleBatch(calls, writes, JSON.parse(textOf(data)) as readonly RawWriteResult[]);

@@ -15,7 +15,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { Payload } from './codecs.js';
 import { errorOf, refused } from './errors.js';
-import { Resender } from './resending.js';
+import { type BlockingWrite, Resender } from './resending.js';
 import type { NatsConnection, NatsHeaders } from './types.js';
 
 /** A node's default timeout. */
@@ -46,6 +46,7 @@ export type ApiRequest = {
   readonly node?: string | undefined;
   /** An empty object for the headers. With it, the request is sent without a wait. */
   readonly headers?: NatsHeaders;
+  readonly write?: BlockingWrite;
 };
 
 export type BucketKind = { readonly isOrdered: boolean; readonly keepsCallOrder: boolean };
@@ -128,7 +129,7 @@ export class Requester {
     const isRepeatable = !isWrite || requestId !== undefined;
     const message = await (waitsForChanges(question)
       ? send(timeout)
-      : this.resender.send(send, timeout, isRepeatable, timeoutFactors[operation]));
+      : this.resender.send(send, timeout, isRepeatable, timeoutFactors[operation], question.write));
     const answer = { data: message.data, headers: this.taken(message.headers, keep) };
     if (!answer.headers.has(errorHeaders.errorCode)) return answer;
     const { error } = JSON.parse(textOf(answer.data)) as { readonly error: { readonly code?: unknown } };

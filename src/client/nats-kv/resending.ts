@@ -6,6 +6,7 @@
  * only after a request has gone unanswered.
  */
 import { type Clock, QueueDelay, type Random, randomId, type Timer } from '../../base/index.js';
+import { errorOf } from './errors.js';
 
 /** A request without a response for this long may be lost. */
 const silenceMs = 400;
@@ -22,6 +23,23 @@ const doubtMs = 400_000;
 const maxUnqueuedRequests = 256;
 /** The time allowed for each further request ahead. */
 const queuedRequestMs = 2;
+
+/** A write that cannot be resent is never given up before this time, or a third of its timeout. */
+const minPatienceMs = 2000;
+
+/** A write that later calls on its key may wait for. */
+export type BlockingWrite = {
+  isBlocking(): boolean;
+  /** Resolves once the key's shard has served a linearizable read. */
+  probe(): Promise<unknown>;
+};
+
+const lostWrite = (): Error =>
+  errorOf({
+    code: 'TIMEOUT',
+    message: 'no response to a write, although its shard responds, and later calls on the key are waiting',
+    happened: 'unknown',
+  });
 
 export class Resender {
   private doubtUntilMs = Number.NEGATIVE_INFINITY;
@@ -48,13 +66,15 @@ export class Resender {
 
   /**
    * Resolves with the first response to any copy, and rejects if the first copy does. `send` gets the remaining time.
-   * `timeoutFactor` is how many times longer than a single-key request this one may take.
+   * `timeoutFactor` is how many times longer than a single-key request this one may take. If `write` cannot be
+   * resent, it is given up early when it blocks later calls and a later request to its shard has got a response.
    */
   send<T>(
     send: (timeoutMs: number) => Promise<T>,
     timeoutMs: number,
     isRepeatable: boolean,
     timeoutFactor = 1,
+    write?: BlockingWrite,
   ): Promise<T> {
     const { clock } = this;
     const sentMs = clock.nowMs();
@@ -80,9 +100,21 @@ export class Resender {
       const sendCopy = (copies: number): void => {
         const leftMs = Math.floor(deadlineMs - clock.nowMs());
         if (timeoutFactor === 1) this.doubtUntilMs = clock.nowMs() + doubtMs;
+        if (!isRepeatable && write !== undefined) giveUpIfLost(write);
         if (!isRepeatable || copies >= maxCopies || leftMs < 1) return;
         send(leftMs).then(resolve, () => {});
         timer = clock.after(timeoutFactor * copyIntervalMs, () => onSilence(copies + 1));
+      };
+      const giveUpIfLost = (silent: BlockingWrite): void => {
+        const after = (delayMs: number, action: () => void): void => {
+          if (!hasEnded) timer = clock.after(delayMs, action);
+        };
+        const checkLater = (): void => after(copyIntervalMs, () => giveUpIfLost(silent));
+        const nowMs = clock.nowMs();
+        // A node that has waited for the same election or backlog as the probe needs time to finish the write.
+        const onResponse = (): void => after(silenceMs + clock.nowMs() - nowMs, () => reject(lostWrite()));
+        if (nowMs - sentMs < Math.min(minPatienceMs, timeoutMs / 3) || !silent.isBlocking()) checkLater();
+        else silent.probe().then(onResponse, checkLater);
       };
       send(timeoutMs).then((first) => {
         const nowMs = clock.nowMs();

@@ -180,6 +180,22 @@ async function lostWrite({ context, bus, run }: Stage, sdk: StoreProgram): Promi
     });
 }
 
+/** A lost write must not block its key in `ringraft/kv` either, which learns of no lost connection or node. */
+async function lostKvWrite({ context, bus, run }: Stage): Promise<void> {
+  const { world } = context;
+  const target = newTarget(context);
+  await run(putOf(context, target, patient));
+  bus[world.pick(['requestGate', 'responseGate'] as const)] = () => {};
+  context.spawn('a lost put', run(putOf(context, target, veryPatient)));
+  await world.sleep(world.between(20, 50));
+  bus.requestGate = openGate;
+  bus.responseGate = openGate;
+  const calledMs = world.nowMs;
+  await run({ target, limits: patient });
+  if (world.nowMs - calledMs >= storeTimeoutMs)
+    throw new Violation('starvation', 'a get behind a lost write times out');
+}
+
 /** An abandoned put enlarges a value after a node has measured it, so the reads of a batch overflow its response. */
 async function growingValue({ context, run }: Stage): Promise<void> {
   const { world } = context;
@@ -346,6 +362,8 @@ export async function episodes(stage: Stage): Promise<void> {
     await longBacklog(stage);
   }
   context.isHealthy = false;
+  // This precedes all losses, after which `ringraft/kv` resends its writes.
+  if (sdk === undefined) await lostKvWrite(stage);
   await growingValue(stage);
   if (sdk !== undefined) await lostWrite(stage, sdk);
   // The NATS API relies on delivery at most once.

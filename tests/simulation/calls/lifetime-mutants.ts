@@ -48,6 +48,10 @@ export const lifetimeMutants = {
     Exchange.prototype['isLost'] = () => false;
   },
 
+  'lost-kv-write-blocks-key'() {
+    KeyTurn.prototype['isBlocking'] = () => false;
+  },
+
   /** A request of `ringraft/kv` ends at the earliest deadline of its calls. */
   'batch-shares-timeout'() {
     const nodeTimeMs = KeyTurn.prototype['nodeTimeMs'];

@@ -131,6 +131,31 @@ test('after a write was given up, writes ask for a fence until one succeeds', as
   t.deepEqual(nats.fences, [false, true, false, false, true]);
 });
 
+test('a lost write ends early if later calls wait for it, and its key responds', async (t) => {
+  const nats = new Connection();
+  const kv = nats.bucket();
+  await nats.outcomes([kv.get('k')]);
+  nats.fate = (subject) => (subject.includes('.put.') && nats.writes.length === 0 ? lost : 1);
+  t.deepEqual(await nats.outcomes([kv.put('k', '0'), kv.put('k', '1'), kv.get('k')]), ['TIMEOUT unknown', 'ok', 'ok']);
+  t.deepEqual(nats.fences, [false, true]);
+  t.true(nats.clock.nowMs() < 3000);
+  await nats.clock.advance(100);
+  t.is(nats.clock.armed, 1, 'only the lost request still waits');
+});
+
+test('a slow write keeps its time if no call waits for it, or if its key is silent too', async (t) => {
+  for (const hasSuccessor of [false, true]) {
+    const nats = new Connection();
+    const kv = nats.bucket();
+    await nats.outcomes([kv.get('k')]);
+    const electedMs = nats.clock.nowMs() + 4000;
+    nats.fate = (subject) =>
+      hasSuccessor || subject.includes('.put.') ? Math.max(1, electedMs - nats.clock.nowMs()) : 1;
+    const calls = [kv.put('k', '0'), ...(hasSuccessor ? [kv.put('k', '1')] : [])];
+    t.deepEqual(new Set(await nats.outcomes(calls)), new Set(['ok']));
+  }
+});
+
 test('a call ends at its own timeout, and is not sent afterwards', async (t) => {
   const nats = new Connection();
   const kv = nats.bucket();

@@ -258,6 +258,10 @@ test(
     const hasty = { timeoutMs: 500 };
     await all(Array.from({ length: 100 }, (_, at) => [remove(), put(`${at}`, hasty)]).flat());
     t.is(await s.wait(get({ readQuorum: 3 })), '99');
+    const { context } = (await s.wait(client.get(bucket, 'k'))) as { readonly context?: string };
+    const burst = Array.from({ length: 100 }, () => client.delete(bucket, 'k', { ...hasty, strict: true }));
+    await all([...burst, put('last', { context: context as string })]);
+    t.is(await s.wait(get({ readQuorum: 3 })), 'last');
     await s.ask({ op: 'createBucket', name: 'tags', mode: 'leaderless', merge: 'set', strict: true });
     await all([client.add('tags', 'k', 'm'), client.remove('tags', 'k', 'm'), client.add('tags', 'k', 'm')]);
     t.deepEqual((await s.wait(client.members('tags', 'k'))).members.map(String), ['m']);

@@ -282,7 +282,7 @@ export class KeyBatch {
   /** The round ends with a write that later ones could overtake: the first such write, or the last if time is short. */
   private leaderlessRound(writes: readonly Member[], bucket: MapBucket, isLate: boolean): readonly Member[] {
     const isSlow = ({ call }: Member): boolean => mayReadFirst(call, bucket);
-    const at = isLate ? writes.findLastIndex(isSlow) : writes.findIndex(isSlow);
+    const at = isLate ? writes.slice(0, -1).findLastIndex(isSlow) : writes.findIndex(isSlow);
     return at < 0 ? writes : writes.slice(0, at + 1);
   }
 

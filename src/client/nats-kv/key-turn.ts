@@ -23,7 +23,7 @@ import {
   writeTimesHeader,
 } from '../../protocol/wire/index.js';
 import type { BucketBinding } from './bucket-binding.js';
-import { errorOf, isMissingKey, isPublishDenied } from './errors.js';
+import { errorOf, isMissingKey, isPublishDenied, isStoreError } from './errors.js';
 import { copyOf, type KvCall } from './kv-call.js';
 import {
   type Answer,
@@ -46,6 +46,8 @@ const defaultMaxPayloadBytes = 1024 * 1024;
 const negligibleWaitMs = 100;
 const minExpiryIntervalMs = 5;
 const probeTimeoutMs = 1000;
+/** Revisions are below 2^47. */
+const unreachableRevision = 2 ** 47;
 
 const hasOption = ({ request }: KvCall, header: string): boolean => request.options[header] !== undefined;
 
@@ -62,8 +64,6 @@ export class KeyTurn {
   /** Whether puts and deletes may share a batch, which takes the subject of transactions. */
   private mayMix = true;
   private timer: Timer | undefined;
-  /** Shared by the writes that are in flight together. */
-  private probing: Promise<unknown> | undefined;
 
   /** `calls` shrinks to those that are not settled. */
   constructor(private calls: readonly KvCall[]) {
@@ -178,9 +178,10 @@ export class KeyTurn {
     };
   }
 
-  /** `last` is the last call of a request. */
-  private blockingWrite(last: KvCall): BlockingWrite {
-    return { isBlocking: () => this.isBlocking(last), probe: () => this.probe() };
+  /** `last` is the last call of the write's request. Without fences, a write that is given up could undo later ones. */
+  private blockingWrite(write: KvCall, last = write): BlockingWrite | undefined {
+    if (!write.isWrite || !this.kind?.keepsCallOrder) return undefined;
+    return { isBlocking: () => this.isBlocking(last), probe: () => this.probe(write) };
   }
 
   private isBlocking(last: KvCall): boolean {
@@ -188,13 +189,14 @@ export class KeyTurn {
     return unsettled !== undefined && (unsettled.sequence > last.sequence || unsettled.hasSuccessor);
   }
 
-  private probe(): Promise<unknown> {
-    const options = { [requestHeaders.consistency]: 'linearizable', [requestHeaders.available]: false };
-    const request = { operation: 'exists', bucket: this.bucket.name, key: this.key, options };
-    this.probing ??= this.requester.ask({ ...request, timeoutMs: probeTimeoutMs }).finally(() => {
-      this.probing = undefined;
-    });
-    return this.probing;
+  /** Sends a write whose condition cannot hold. A read would also pass while a shard holds back all writes. */
+  private async probe({ request: { operation, key } }: KvCall): Promise<void> {
+    const options = { [requestHeaders.expectedRevision]: unreachableRevision };
+    try {
+      await this.requester.ask({ operation, bucket: this.bucket.name, key, options, timeoutMs: probeTimeoutMs });
+    } catch (error) {
+      if (!isStoreError(error, 'CONFLICT')) throw error;
+    }
   }
 
   private async sendTogether(calls: readonly KvCall[]): Promise<void> {
@@ -228,7 +230,7 @@ export class KeyTurn {
     });
     const { op } = list[0] as RawWrite;
     const operation = list.every((write) => write.op === op) ? op : 'txn';
-    const write = this.blockingWrite(calls.at(-1) as KvCall);
+    const write = this.blockingWrite(writes[0] as KvCall, calls.at(-1));
     const request = { operation, bucket: this.bucket.name, key, headers, options: { [rawBatchHeader]: true }, write };
     try {
       const { data } = await requester.ask({ ...request, payload: encodeRawBatch(list) }, this.nodeTimeMs(writes));

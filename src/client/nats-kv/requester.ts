@@ -46,7 +46,7 @@ export type ApiRequest = {
   readonly node?: string | undefined;
   /** An empty object for the headers. With it, the request is sent without a wait. */
   readonly headers?: NatsHeaders;
-  readonly write?: BlockingWrite;
+  readonly write?: BlockingWrite | undefined;
 };
 
 export type BucketKind = { readonly isOrdered: boolean; readonly keepsCallOrder: boolean };

@@ -30,14 +30,14 @@ const minPatienceMs = 2000;
 /** A write that later calls on its key may wait for. */
 export type BlockingWrite = {
   isBlocking(): boolean;
-  /** Resolves once the key's shard has served a linearizable read. */
+  /** Resolves once a later write, which changes nothing, has passed through the log of the key's shard. */
   probe(): Promise<unknown>;
 };
 
 const lostWrite = (): Error =>
   errorOf({
     code: 'TIMEOUT',
-    message: 'no response to a write, although its shard responds, and later calls on the key are waiting',
+    message: 'no response to a write, although its shard accepts writes, and later calls on the key are waiting',
     happened: 'unknown',
   });
 
@@ -67,7 +67,7 @@ export class Resender {
   /**
    * Resolves with the first response to any copy, and rejects if the first copy does. `send` gets the remaining time.
    * `timeoutFactor` is how many times longer than a single-key request this one may take. If `write` cannot be
-   * resent, it is given up early when it blocks later calls and a later request to its shard has got a response.
+   * resent, it is given up early when it blocks later calls and a later write to its shard has got a response.
    */
   send<T>(
     send: (timeoutMs: number) => Promise<T>,

@@ -10,6 +10,7 @@ import { type NatsConnection, type NatsMessage, NoopKvCodecs } from '../../../..
 import { Requester } from '../../../../src/client/nats-kv/requester.js';
 import {
   decodeRawBatch,
+  errorHeaders,
   keepsOrderHeader,
   orderHeader,
   type RawWrite,
@@ -27,6 +28,11 @@ class Headers {
 
 const denial = (operation: string) =>
   Object.assign(new Error('denied'), { code: 'PERMISSIONS_VIOLATION', permissionContext: { operation } });
+
+const conflict = (): NatsMessage => ({
+  data: Buffer.from(JSON.stringify({ error: { code: 'CONFLICT', message: 'another revision', happened: 'no' } })),
+  headers: new Headers({ [errorHeaders.errorCode]: '409' }),
+});
 
 class Connection implements NatsConnection {
   readonly clock = new VirtualClock();
@@ -61,11 +67,13 @@ class Connection implements NatsConnection {
     if (fate instanceof Error) throw fate;
     const [op, payload, isBatch] = [subject.split('.')[1], Buffer.from(body), Boolean(headers?.get(rawBatchHeader))];
     const writes = isBatch ? decodeRawBatch(payload) : [];
-    if (!isBatch && (op === 'put' || op === 'del'))
+    const isConflict = Number(headers?.get('Kv-Expected-Revision')) > this.applied.length;
+    if (!isBatch && !isConflict && (op === 'put' || op === 'del'))
       writes.push({ op, payload, headers: { ...(headers as Headers)?.values } });
     for (const write of writes) this.writes.push(write);
     return new Promise((resolve, reject) => {
-      const end = () => (fate > timeout ? reject(new Error('timeout')) : resolve(this.apply(writes, isBatch)));
+      const respond = () => resolve(isConflict ? conflict() : this.apply(writes, isBatch));
+      const end = () => (fate > timeout ? reject(new Error('timeout')) : respond());
       const timer = this.clock.after(Math.min(fate, timeout), end);
       this.onClose.push(
         () => timer.cancel(),
@@ -131,7 +139,7 @@ test('after a write was given up, writes ask for a fence until one succeeds', as
   t.deepEqual(nats.fences, [false, true, false, false, true]);
 });
 
-test('a lost write ends early if later calls wait for it, and its key responds', async (t) => {
+test('a lost write ends early if later calls wait for it, and its key accepts writes', async (t) => {
   const nats = new Connection();
   const kv = nats.bucket();
   await nats.outcomes([kv.get('k')]);
@@ -143,16 +151,19 @@ test('a lost write ends early if later calls wait for it, and its key responds',
   t.is(nats.clock.armed, 1, 'only the lost request still waits');
 });
 
-test('a slow write keeps its time if no call waits for it, or if its key is silent too', async (t) => {
-  for (const hasSuccessor of [false, true]) {
+test('a slow write keeps its time if no call waits for it, if all writes are slow, or without fences', async (t) => {
+  for (const reason of ['alone', 'all slow', 'no fences']) {
     const nats = new Connection();
     const kv = nats.bucket();
+    nats.keepsOrder = reason !== 'no fences';
     await nats.outcomes([kv.get('k')]);
-    const electedMs = nats.clock.nowMs() + 4000;
-    nats.fate = (subject) =>
-      hasSuccessor || subject.includes('.put.') ? Math.max(1, electedMs - nats.clock.nowMs()) : 1;
-    const calls = [kv.put('k', '0'), ...(hasSuccessor ? [kv.put('k', '1')] : [])];
-    t.deepEqual(new Set(await nats.outcomes(calls)), new Set(['ok']));
+    const endMs = nats.clock.nowMs() + 4000;
+    const isSlow = (subject: string) =>
+      subject.includes('.put.') && (reason === 'all slow' || nats.writes.length === 0);
+    nats.fate = (subject) => (isSlow(subject) ? Math.max(1, endMs - nats.clock.nowMs()) : 1);
+    const calls = (reason === 'alone' ? ['0'] : ['0', '1']).map((value) => kv.put('k', value));
+    t.deepEqual(new Set(await nats.outcomes(calls)), new Set(['ok']), reason);
+    t.deepEqual(nats.applied, numbers(calls.length));
   }
 });
 

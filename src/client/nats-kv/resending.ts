@@ -24,7 +24,7 @@ const maxUnqueuedRequests = 256;
 /** The time allowed for each further request ahead. */
 const queuedRequestMs = 2;
 
-/** A write that cannot be resent is never given up before this time, or a third of its timeout. */
+/** A write that cannot be resent gets at least this long, or a third of its timeout if that is less. */
 const minPatienceMs = 2000;
 
 /** A write that later calls on its key may wait for. */

@@ -205,9 +205,11 @@ async function growingValue({ context, run }: Stage): Promise<void> {
     world.at(world.fraction(), () => controller.abort());
     const gets = Array<ScriptedCall>(world.between(3, 5)).fill({ target, limits: patient });
     const calls = [
-      putOf(context, target, { signal: controller.signal }, 30_000),
+      // The larger value fits no get of the batch, so none can take its neighbour's result.
+      putOf(context, target, { signal: controller.signal }, world.pick([30_000, 62_000])),
       ...gets,
-      putOf(context, target, patient),
+      // With fewer changes between reading and writing, the client ends a message before each write.
+      ...Array.from({ length: 6 }, () => [putOf(context, target, patient), { target, limits: patient }]).flat(),
     ];
     await Promise.all(calls.map(run));
   }

@@ -48,10 +48,14 @@ function filterIsPrefix(): void {
   WildcardFilter.prototype.matches = () => true;
 }
 
-/** The outcome of a transaction over several buckets is stored without its scope. */
+/** The outcome of a transaction over several buckets is stored without its scope, and without the digests that also guard it. */
 function scopeNotStored(): void {
   const { run } = Coordinator.prototype;
-  Coordinator.prototype.run = function (this: Coordinator, { scope: _scope, ...transaction }, ...rest) {
+  Coordinator.prototype.run = function (
+    this: Coordinator,
+    { scope: _scope, digests: _digests, ...transaction },
+    ...rest
+  ) {
     return run.call(this, transaction, ...rest);
   };
 }

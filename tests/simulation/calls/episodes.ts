@@ -204,12 +204,12 @@ async function growingValue({ context, run }: Stage): Promise<void> {
     const controller = new AbortController();
     world.at(world.fraction(), () => controller.abort());
     const gets = Array<ScriptedCall>(world.between(3, 5)).fill({ target, limits: patient });
+    // Six pairs keep the batch in one message. With 72, no get has space for the value, so none can pass it to the others.
+    const pairs = rounds === 0 ? 72 : 6;
     const calls = [
-      // The larger value fits no get of the batch, so none can take its neighbour's result.
-      putOf(context, target, { signal: controller.signal }, world.pick([30_000, 62_000])),
+      putOf(context, target, { signal: controller.signal }, 30_000),
       ...gets,
-      // With fewer changes between reading and writing, the client ends a message before each write.
-      ...Array.from({ length: 6 }, () => [putOf(context, target, patient), { target, limits: patient }]).flat(),
+      ...Array.from({ length: pairs }, () => [putOf(context, target, patient), { target, limits: patient }]).flat(),
     ];
     await Promise.all(calls.map(run));
   }

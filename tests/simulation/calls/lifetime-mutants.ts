@@ -105,8 +105,12 @@ export const lifetimeMutants = {
     Lifetime.prototype.keepOpenFor = (work) => void work.catch(() => {});
   },
 
+  /** Only the store's own listener, which is the first, learns of `close`. */
   'lease-outlives-close'() {
-    Lifetime.prototype.addListener = () => {};
+    const { addListener } = Lifetime.prototype;
+    Lifetime.prototype.addListener = function (listener) {
+      if (this['listeners'].size === 0) addListener.call(this, listener);
+    };
   },
 
   'timers-outlive-close'() {

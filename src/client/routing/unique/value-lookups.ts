@@ -111,6 +111,9 @@ export class ValueLookups {
     const timers: Timer[] = batch
       .filter((one) => one.deadlineMs < deadlineMs - overdueMs)
       .map((one) => clock.after(Math.max(0, one.deadlineMs - clock.nowMs()), () => one.reject(timedOut(one.query))));
+    // A scan's timeout limits each of its waits, and not their sum.
+    const giveUp = (): void => batch.forEach((one) => void one.reject(timedOut(one.query)));
+    timers.push(clock.after(Math.max(0, deadlineMs - clock.nowMs()) + overdueMs, giveUp));
     try {
       const queries = batch.map(({ query }) => query);
       const found = await this.seek(queries, () => Math.max(1, deadlineMs - clock.nowMs()));

@@ -70,6 +70,8 @@ export class AutoBatcher implements Carrier, AttemptHandler {
     const isBulk = call.bulk !== undefined;
     if (!isBulk) {
       if (this.deps.exchange.size < manyInFlight || subject !== '' || traceparent !== undefined) return false;
+      // A read without an order could meet a write of its key, and the node would chain them against their sequences.
+      if (Array.isArray(call.access)) return false;
       if (!apiCall.hasSmallResult || apiCall.bytes > maxCallBytes) return false;
     }
     if (call.isUrgent || forms.isLimited(bucket) || forms.isRefused(this.subject)) return false;

@@ -154,3 +154,12 @@ test('a write that is closed before its batch leaves is not sent', async (t) => 
   t.deepEqual(new Set((await outcomes).slice(sentAlone)), new Set(['CLOSED no']));
   t.is(sentTo(batchSubject), 0);
 });
+
+test('a read that goes ahead of a stuck write is sent alone, so that it never shares a batch with that write', async (t) => {
+  const { bus, client, clock, sentTo } = await warmedUp();
+  bus.filter = ({ subject }) => subject !== batchSubject && !subject.startsWith('kv.put.');
+  const calls = keys.flatMap((key) => [client.put('default', key, '1'), client.get('default', key)]).map(outcomeOf);
+  await clock.advance(390);
+  t.deepEqual([sentTo(batchSubject), sentTo('kv.get.default')], [1, keys.length]);
+  await clock.until(Promise.all([client.close(), ...calls]));
+});

@@ -49,6 +49,14 @@ export const systemClock: Clock = {
 export const pause = (clock: Clock, delayMs: number): Promise<void> =>
   new Promise((resolve) => clock.after(delayMs, resolve));
 
+/** The result of `work`, or `late` if there is none within `timeoutMs`. The outcome of `work` is then ignored. */
+export function withDeadline<T>(clock: Clock, timeoutMs: number, work: Promise<T>, late: T): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = clock.after(timeoutMs, () => resolve(late));
+    work.finally(() => timer.cancel()).then(resolve, reject);
+  });
+}
+
 /** Resolves after at least `delayMs`, or as soon as the signal is aborted. */
 export function pauseUnlessAborted(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void> {
   if (signal.aborted) return Promise.resolve();

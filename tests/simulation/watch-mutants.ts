@@ -11,8 +11,7 @@ import type { ShardState } from '../../src/storage/state-machine/shards/shard-st
 function progressBeforeEvents(): void {
   const { told } = Cursor.prototype;
   Cursor.prototype.told = function (isCaughtUp) {
-    if (this.reading !== undefined) this.since = [...this.reading.targets];
-    this.reading = undefined;
+    if (this.reading !== undefined) this.startLive(this.reading.targets);
     return told.call(this, isCaughtUp);
   };
 }
@@ -31,8 +30,7 @@ function tokenFromTheScansEnd(): void {
   Backfill.prototype['readKeys'] = async function () {
     const isWhole = await readKeys.call(this);
     const cursor = this['cursor'];
-    const { shards, since } = cursor;
-    if (isWhole) cursor.since = shards.map(({ revision }, at) => Math.max(revision, since[at] as number));
+    if (isWhole) for (const [at, { revision }] of cursor.shards.entries()) cursor.advance(at, revision);
     return isWhole;
   };
 }

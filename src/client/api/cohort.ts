@@ -11,12 +11,16 @@
 const maxSilentLooks = 6;
 const joiningLooks = 1;
 
+/** The pages that a member has been pushed, and the node that has sent them. */
+export type CohortMember = { pushed: number; pusher: string | undefined };
+
 type Report = { readonly waiting: number; looks: number };
 
-export class Cohort<Member> {
+export class Cohort<Member extends CohortMember> {
   readonly members = new Set<Member>();
   private readonly reports = new Map<string, Report>();
   private looks = 0;
+  private hasLostPage = false;
 
   /** `subject` is where nodes send their heartbeats for this cohort. */
   constructor(readonly subject: string) {}
@@ -25,12 +29,19 @@ export class Cohort<Member> {
     return this.looks < joiningLooks;
   }
 
-  /** Records a heartbeat: the node holds `waiting` of the cohort's requests. */
-  hear(node: string, waiting: number): void {
+  /**
+   * Records a heartbeat: the node holds `waiting` of the cohort's requests, and has pushed them `pushed` pages. Those were
+   * sent before the heartbeat, so any that has not arrived is lost.
+   */
+  hear(node: string, waiting: number, pushed = 0): void {
     this.reports.set(node, { waiting, looks: 0 });
+    if (pushed === 0) return;
+    let received = 0;
+    for (const member of this.members) if (member.pusher === node) received += member.pushed;
+    this.hasLostPage ||= received < pushed;
   }
 
-  /** Advances time by one tick. Returns true if at least one request is no longer held by any node. */
+  /** Advances time by one tick. Returns true if at least one request is no longer held by any node, or has lost a page. */
   look(): boolean {
     this.looks++;
     let accounted = 0;
@@ -38,6 +49,6 @@ export class Cohort<Member> {
       if (++report.looks > maxSilentLooks) this.reports.delete(node);
       else accounted += report.waiting;
     }
-    return this.looks > joiningLooks + maxSilentLooks && accounted < this.members.size;
+    return this.hasLostPage || (this.looks > joiningLooks + maxSilentLooks && accounted < this.members.size);
   }
 }

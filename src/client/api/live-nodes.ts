@@ -46,6 +46,11 @@ export class LiveNodes {
     return this.nodes.length === 0 ? undefined : this.nodes[randomBetween(random, 0, this.nodes.length - 1)];
   }
 
+  /** Whether a request may be addressed to a node that another node has named, which this client may not reach. */
+  get followsReferrals(): boolean {
+    return !this.isRefused && this.parts.clock.nowMs() >= this.doubtUntilMs;
+  }
+
   /** The nodes that respond now, starting at a random one. Empty if NATS does not let this user address a node. */
   async all(): Promise<readonly string[]> {
     const { clock, random } = this.parts;

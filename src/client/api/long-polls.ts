@@ -8,87 +8,27 @@
  * 2. An attempt counts in its cohort until its response arrives, even if the request is already settled, because its
  *    node still counts it.
  * 3. Callers that share a request each get their own copy of the response, and abort independently.
- * 4. When a request is settled, its unanswered attempts are cancelled at the nodes.
+ * 4. When a request is settled, its unanswered attempts are cancelled at the nodes. The exception is a stream, which goes
+ *    on as the attempt of the request for the next page, as if that had been sent already.
+ * 5. A pushed page is used only if all earlier ones of its stream have arrived.
  */
 import { append, type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { streamIn } from '../../protocol/transport/index.js';
-import { cancelIdHeader } from '../../protocol/wire/index.js';
-import type { Outgoing } from './api-call.js';
+import { cancelIdHeader, streamHeader, streamMarkIn, streamProbe } from '../../protocol/wire/index.js';
 import { cancelIdOf, sendCancellation } from './cancellation.js';
 import { Cohort } from './cohort.js';
 import { LiveNodes, type LiveNodesParts } from './live-nodes.js';
-
-/** A long poll, independent of its request form. */
-export type LongPollCall<T> = {
-  /**
-   * Builds an attempt. `beat` is the subject for the node's heartbeats. `node` is the node to address, or undefined for
-   * any.
-   */
-  message(timeoutMs: number, beat: string, node: string | undefined): Outgoing;
-  /** Parses the response. Throws if it is an error. */
-  read(message: BusMessage): T;
-  /** Called when NATS denied the last message. Returns whether there is another form to try. */
-  tryOtherForm(): boolean;
-  /** The subject that cancels an attempt to `subject`. Absent if a node responds at once. */
-  cancelSubject?(subject: string): string;
-};
-
-export type LongPollOptions = {
-  /** How long the node may hold the request. Default: one to two minutes. */
-  readonly timeoutMs?: number | undefined;
-  /** The node to address with the first attempt. Default: any. */
-  readonly node?: string | undefined;
-  /** Called when no node is known to hold the request any more. The request is then sent again. */
-  readonly onLost?: () => void;
-  /**
-   * Identifies the request's content. A caller joins the outstanding request with the same identity instead of sending
-   * its own, so it may get a response that was built before its call.
-   */
-  readonly identity?: string | undefined;
-};
-
-/** One call of `ask`. It is also the listener of its own abort signal. */
-type Caller = {
-  readonly apiCall: LongPollCall<unknown>;
-  readonly signal: AbortSignal;
-  readonly onLost: (() => void) | undefined;
-  readonly resolve: (result: unknown) => void;
-  readonly reject: (error: unknown) => void;
-  readonly handleEvent: () => void;
-};
-
-type Request = {
-  readonly apiCall: LongPollCall<unknown>;
-  readonly options: LongPollOptions;
-  /**
-   * Whether an attempt was lost. Later attempts have a short timeout, so that a response soon shows whether anything
-   * was missed.
-   */
-  isLost: boolean;
-  readonly callers: Set<Caller>;
-  readonly cancelId: string;
-  /** The number of attempts that a node may still hold. */
-  openAttempts: number;
-  isSettled: boolean;
-  /** The latest attempt. */
-  attempt: Attempt | undefined;
-};
-
-type Attempt = {
-  readonly request: Request;
-  readonly number: number;
-  readonly subject: string;
-  /** The node that the attempt is addressed to, if any. */
-  readonly node: string | undefined;
-  readonly cohort: Cohort<Attempt>;
-  readonly sentMs: number;
-  /** The time at which the attempt counts as lost if it has no response. */
-  readonly endsMs: number;
-};
-
-/** Whether the attempt is still the latest one of an unsettled request. */
-const isMissed = (attempt: Attempt): boolean => !attempt.request.isSettled && attempt.request.attempt === attempt;
+import {
+  type Attempt,
+  type Caller,
+  isMissed,
+  type LongPollCall,
+  type LongPollOptions,
+  newRequest,
+  type Request,
+} from './long-poll-state.js';
+import { maxPageAgeMs, PushedPages } from './pushed-pages.js';
 
 const lookMs = 200;
 /**
@@ -120,6 +60,7 @@ export class LongPolls {
   private readonly requests = new Set<Request>();
   /** The requests that a caller may join, by identity. */
   private readonly shared = new Map<string, Request>();
+  private readonly pushed: PushedPages;
   readonly nodes: LiveNodes;
   private readonly cohorts = new Map<string, Cohort<Attempt>>();
   private newest: Cohort<Attempt> | undefined;
@@ -146,6 +87,7 @@ export class LongPolls {
     this.bus = bus;
     this.clock = clock;
     this.nodes = new LiveNodes(parts);
+    this.pushed = new PushedPages(clock);
     this.root = bus.newInbox();
     const subject = `${this.root}.*`;
     bus.onError((lane, error) => {
@@ -157,6 +99,7 @@ export class LongPolls {
       if (lane !== 'client' || !isConnected || this.isClosed) return;
       onConnected();
       this.nodes.forget();
+      this.pushed.probeAgain();
       // Responses may have been lost with the old connection.
       this.cohorts.clear();
       this.newest = undefined;
@@ -181,17 +124,10 @@ export class LongPolls {
       const { refusal } = this.subscription;
       if (refusal !== undefined) throw refusal;
       const { identity, onLost } = options;
+      const page = identity === undefined ? undefined : this.pushed.find(identity);
+      if (page !== undefined) return resolve(apiCall.read(copyOf(page)));
       const joined = identity === undefined ? undefined : this.shared.get(identity);
-      const request = joined ?? {
-        apiCall,
-        options,
-        isLost: false,
-        callers: new Set(),
-        cancelId: `${cancelIdOf(this.root)}-${++this.lastRequest}`,
-        openAttempts: 0,
-        isSettled: false,
-        attempt: undefined,
-      };
+      const request = joined ?? newRequest(apiCall, options, `${cancelIdOf(this.root)}-${++this.lastRequest}`);
       const handleEvent = (): void => {
         request.callers.delete(caller);
         if (request.callers.size === 0) this.end(request);
@@ -208,16 +144,52 @@ export class LongPolls {
     });
   }
 
-  private succeed(request: Request, answer: BusMessage): void {
-    const isShared = request.callers.size > 1;
+  /** `parsed` is a result that was read from a copy of the response. The response itself is then kept, too. */
+  private succeed(request: Request, answer: BusMessage, parsed?: unknown): void {
+    const isShared = request.callers.size > 1 || parsed !== undefined;
+    let unused = parsed;
     for (const { apiCall, resolve, reject } of this.end(request)) {
       try {
-        // Values are views of the payload, and a program may modify them.
-        resolve(apiCall.read(isShared ? { ...answer, payload: Buffer.from(answer.payload) } : answer));
+        resolve(unused ?? apiCall.read(isShared ? copyOf(answer) : answer));
       } catch (error) {
         reject(error);
       }
+      unused = undefined;
     }
+  }
+
+  /** Settles the request with a page that is not the stream's last, and opens the request for the next page. */
+  private takePushed(attempt: Attempt, message: BusMessage): void {
+    const { request } = attempt;
+    const { apiCall, options, cancelId, callers } = request;
+    let page: unknown;
+    try {
+      page = apiCall.read(copyOf(message));
+    } catch (error) {
+      this.fail(request, error as Error);
+      return;
+    }
+    const next = apiCall.after?.(page);
+    const { identity } = options;
+    if (next !== undefined && identity !== undefined && next.identity !== identity) {
+      this.pushed.add(identity, message);
+      // Equal watchers that have come to the same token go on with one stream.
+      if (
+        request.attempt === attempt &&
+        request.openAttempts === 1 &&
+        !request.isLost &&
+        !this.shared.has(next.identity)
+      ) {
+        const following = newRequest(next, { identity: next.identity, keepsUp: true }, cancelId);
+        following.attempt = attempt;
+        following.openAttempts = request.openAttempts--;
+        following.unclaimedMs = callers.size > 0 ? this.clock.nowMs() : request.unclaimedMs;
+        attempt.request = following;
+        this.requests.add(following);
+        this.shared.set(next.identity, following);
+      }
+    }
+    this.succeed(request, message, page);
   }
 
   private fail(request: Request, error: Error): void {
@@ -266,7 +238,8 @@ export class LongPolls {
 
   /** Sends a new attempt. While disconnected it does nothing, and is called again after the reconnect. */
   private send(request: Request): void {
-    if (!this.isConnected) return;
+    if (request.callers.size === 0) this.end(request);
+    if (request.isSettled || !this.isConnected) return;
     const cohort = this.cohort();
     const nowMs = this.clock.nowMs();
     const timeoutMs = this.timeoutOf(request, nowMs);
@@ -275,18 +248,25 @@ export class LongPolls {
       const { subject, payload, headers } = request.apiCall.message(timeoutMs, cohort.subject, node);
       const number = ++this.lastNumber;
       const endsMs = nowMs + timeoutMs + graceMs;
-      const attempt: Attempt = { request, number, subject, node, cohort, sentMs: nowMs, endsMs };
+      const offer = this.offerFor(request);
+      const stream = { isProbe: offer === streamProbe, pushed: 0, pusher: undefined };
+      const attempt: Attempt = { request, number, subject, node, cohort, sentMs: nowMs, endsMs, ...stream };
       request.attempt = attempt;
       request.openAttempts++;
       this.attempts.set(number, attempt);
       cohort.members.add(attempt);
       this.bus.publish('client', subject, payload, {
         replyTo: `${this.root}.${number}`,
-        headers: { ...headers, [cancelIdHeader]: request.cancelId },
+        headers: { ...headers, [cancelIdHeader]: request.cancelId, ...(offer && { [streamHeader]: offer }) },
       });
     } catch (error) {
       this.fail(request, error as Error);
     }
+  }
+
+  private offerFor({ apiCall, options, attempt }: Request): string | undefined {
+    const mayStream = options.identity !== undefined && options.keepsUp === true && attempt === undefined;
+    return apiCall.after === undefined ? undefined : this.pushed.offer(mayStream, this.requests.size);
   }
 
   private cohort(): Cohort<Attempt> {
@@ -300,6 +280,10 @@ export class LongPolls {
 
   private receive(message: BusMessage): void {
     const token = message.subject.slice(this.root.length + 1);
+    if (message.headers?.[streamHeader] === streamProbe) {
+      this.pushed.notePassed(token.startsWith(beatToken) ? 'heartbeats' : 'responses');
+      return;
+    }
     if (token.startsWith(beatToken)) {
       this.hear(token, message.payload);
       return;
@@ -309,10 +293,19 @@ export class LongPolls {
     // Ignore the acknowledgement of a JetStream stream that captured the request, and wait for the node's response.
     if (message.headers === undefined && streamIn(message.payload) !== undefined) return;
     const { request, subject, node, sentMs } = attempt;
-    this.forget(attempt);
+    const mark = streamMarkIn(message.headers);
+    const isNext = mark === undefined || mark.number === attempt.pushed + 1;
+    if (mark?.hasMore === true) {
+      attempt.pushed = mark.number;
+      attempt.pusher = mark.node;
+    } else this.forget(attempt);
+    if (attempt.isProbe && mark !== undefined) this.pushed.noteAnsweredProbe();
     if (!this.hasHeard && !message.noResponders) this.isDeaf ||= this.clock.nowMs() - sentMs >= minSpokenMs;
     if (request.isSettled) return;
-    if (!message.noResponders) this.succeed(request, message);
+    // The callers ask again from the last token that they have.
+    if (!isNext) this.fail(request, new RingraftError('TIMEOUT', `a response on ${subject} was lost`));
+    else if (mark?.hasMore === true) this.takePushed(attempt, message);
+    else if (!message.noResponders) this.succeed(request, message);
     // "No responders" for a superseded attempt says nothing about the latest one.
     else if (request.attempt !== attempt) return;
     else if (node !== undefined) {
@@ -327,14 +320,11 @@ export class LongPolls {
 
   private hear(token: string, payload: Buffer): void {
     try {
-      const { node, waiting } = JSON.parse(payload.toString()) as {
-        readonly node?: unknown;
-        readonly waiting?: unknown;
-      };
+      const { node, waiting, pushed } = JSON.parse(payload.toString()) as Readonly<Record<string, unknown>>;
       if (typeof node !== 'string' || typeof waiting !== 'number') return;
       this.hasHeard = true;
       this.isDeaf = false;
-      this.cohorts.get(token)?.hear(node, waiting);
+      this.cohorts.get(token)?.hear(node, waiting, typeof pushed === 'number' ? pushed : 0);
     } catch {
       // Any NATS client can publish to the heartbeat subject, so a malformed heartbeat is ignored.
     }
@@ -346,7 +336,8 @@ export class LongPolls {
   }
 
   private lookLater(): void {
-    if (this.timer !== undefined || this.isClosed || this.attempts.size + this.requests.size === 0) return;
+    const isIdle = this.attempts.size + this.requests.size === 0 && this.pushed.isEmpty;
+    if (this.timer !== undefined || this.isClosed || isIdle) return;
     this.timer = this.clock.after(lookMs, () => {
       this.timer = undefined;
       this.look();
@@ -366,7 +357,9 @@ export class LongPolls {
       append(lost, cohort.members);
     }
     const nowMs = this.clock.nowMs();
+    this.pushed.dropOld();
     for (const attempt of this.attempts.values()) {
+      if (isMissed(attempt) && isAbandoned(attempt.request, nowMs)) this.end(attempt.request);
       if (this.isTooLong(attempt)) this.send(attempt.request);
       if (this.isOverdue(attempt, nowMs)) this.noteLost(attempt.request);
       if (nowMs < this.endOf(attempt)) continue;
@@ -431,5 +424,12 @@ export class LongPolls {
     this.failAll(closed());
   }
 }
+
+/** Values are views of the payload, and a program may modify them. */
+const copyOf = (message: BusMessage): BusMessage => ({ ...message, payload: Buffer.from(message.payload) });
+
+/** Whether the readers of a stream have ended, or do not keep up with it. */
+const isAbandoned = ({ callers, unclaimedMs = 0 }: Request, nowMs: number): boolean =>
+  callers.size === 0 && nowMs - unclaimedMs > maxPageAgeMs;
 
 const closed = (): RingraftError => new RingraftError('CLOSED', 'the client is closed');

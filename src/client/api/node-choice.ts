@@ -1,13 +1,15 @@
 /**
  * Chooses the node for the requests of one watch. Any node will do until one reports that it has no contact with the
  * leader of a watched shard. Then the next request goes to several nodes at once, and the watch stays with the first
- * that has contact.
+ * that has contact. A watcher that keeps up goes to the node that leads its shards, if the last response names one.
  *
  * Invariant: only one response to each request is used, so its token covers exactly the changes that were returned.
  */
 import { isRingraftError, pauseUnlessAborted, RingraftError, randomBetween, type Timer } from '../../base/index.js';
 import { doubtMs } from './live-nodes.js';
-import { type LongPollCall, probeTimeoutMs } from './long-polls.js';
+import type { LongPollCall } from './long-poll-state.js';
+import { probeTimeoutMs } from './long-polls.js';
+import { maxPageAgeMs } from './pushed-pages.js';
 import type { RetryParts } from './retry.js';
 import type { ChangePage } from './watch-call.js';
 
@@ -37,6 +39,8 @@ export class NodeChoice {
   private givenUp = 0;
   private hadChanges = false;
   private isCaughtUp = false;
+  private answeredMs = 0;
+  private leader: string | undefined;
 
   constructor(private readonly parts: RetryParts) {}
 
@@ -46,6 +50,8 @@ export class NodeChoice {
       const page = await (this.givenUp > 0 ? this.search(apiCall, signal) : this.askOne(apiCall, signal, timeoutMs));
       this.hadChanges = page.changes.length > 0;
       this.isCaughtUp = page.isCaughtUp;
+      this.answeredMs = this.parts.clock.nowMs();
+      this.leader = page.leader;
       this.isInDoubt = page.lacksLeader === true;
       if (this.isInDoubt) this.onGivenUp();
       else this.givenUp = 0;
@@ -82,7 +88,16 @@ export class NodeChoice {
     // Caught-up watchers of the same keys get the same token from a node, and share one request from then on.
     const isShared = this.isCaughtUp && !this.isInDoubt && timeoutMs === undefined && node === undefined;
     const identity = isShared ? call.identity : undefined;
-    return waiting.ask(call, signal, { timeoutMs: timeoutMs ?? usualMs, node, onLost: this.onLost, identity });
+    const keepsUp = isShared && clock.nowMs() - this.answeredMs <= maxPageAgeMs;
+    const leader = keepsUp && waiting.nodes.followsReferrals ? this.leader : undefined;
+    const { onLost } = this;
+    return waiting.ask(call, signal, {
+      timeoutMs: timeoutMs ?? usualMs,
+      node: node ?? leader,
+      onLost,
+      identity,
+      keepsUp,
+    });
   }
 
   private async search(apiCall: CallFactory, signal: AbortSignal): Promise<ChangePage> {

@@ -4,6 +4,7 @@ import { asBuffer, bytesOfField, bytesOfShown, emptyBytes } from '../../base/ind
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   encodePublicRequest,
+  leaderHeader,
   lineageHeader,
   type Mark,
   markOfWord,
@@ -69,6 +70,8 @@ export type ChangePage = {
   readonly lacksLeader?: true;
   /** Present if `versions` were asked for and the bucket is ordered, except with `lacksLeader`. */
   readonly sequence?: WatchedSequence;
+  /** The node that has the changes first, if the responding node suggests one. */
+  readonly leader?: string;
 };
 
 export type WatchParameters = Watched & {
@@ -84,6 +87,8 @@ export type WatchParameters = Watched & {
 export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: string | undefined]> {
   protected readonly subject: string;
   private readonly subjectAtNode: string;
+  /** Absent for a mirror, whose every request must be validated, and which writes large pages more cheaply. */
+  readonly after?: (page: ChangePage) => WatchCall;
 
   constructor(
     private readonly prefix: string,
@@ -93,6 +98,8 @@ export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: 
     super(forms, asked.bucket);
     this.subject = `${prefix}.watch.${asked.bucket}`;
     this.subjectAtNode = `${prefix}.watch-at.${asked.bucket}`;
+    if (asked.isStrict !== true && asked.isForSite !== true && asked.versions === undefined)
+      this.after = ({ since }) => new WatchCall(prefix, forms, { ...asked, since });
   }
 
   /** Equal for two calls only if they ask for the same. Bucket names and tokens contain no space. */
@@ -159,7 +166,8 @@ export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: 
     const page = body === undefined ? jsonPage(message, subject) : protobufPage(body, subject);
     // Without a token, the watch would restart from the beginning forever.
     if (page.since === '') throw senseless(subject, 'it does not tell where to go on', false);
-    return page;
+    const leader = message.headers?.[leaderHeader];
+    return leader === undefined ? page : { ...page, leader };
   }
 
   cancelSubject(subject: string): string {

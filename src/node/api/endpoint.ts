@@ -10,9 +10,15 @@ import type { HeldKeepalive, Keepalives } from './keepalives.js';
 import type { RangeReads } from './range-reads.js';
 import type { RawShape } from './raw-request.js';
 import type { Answer, Form } from './response.js';
+import type { StreamOffer } from './watch-stream.js';
 
 /** A long poll, as an endpoint sees it. `LongRequest` implements it. */
-export type WaitingRequest = ResponseSink<Answer> & { hold(beat: HeldKeepalive): void };
+export type WaitingRequest = ResponseSink<Answer> & {
+  /** Attaches a keepalive, which is released when the request is answered. */
+  hold(beat: HeldKeepalive): void;
+  /** Lets the request be answered several times. */
+  openStream(offer: StreamOffer): void;
+};
 
 /** The dependencies for executing a request. */
 export type Serving = {

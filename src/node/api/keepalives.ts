@@ -15,13 +15,17 @@ const everyMs = 500;
 /** One keepalive subject, shared by all requests that name it. */
 export class HeldKeepalive {
   waiting = 0;
+  /** The pages that the waiting requests have been pushed, in all. A client that has fewer has lost one. */
+  pushed = 0;
 
   constructor(
     readonly subject: string,
     private readonly all: Map<string, HeldKeepalive>,
   ) {}
 
-  release(): void {
+  /** `pushed` is the request's own number of pushed pages. */
+  release(pushed = 0): void {
+    this.pushed -= pushed;
     if (--this.waiting === 0) this.all.delete(this.subject);
   }
 }
@@ -73,8 +77,9 @@ export class Keepalives {
   }
 
   private beat(): void {
-    for (const { subject, waiting } of this.held.values()) {
-      this.bus.publish('client', subject, Buffer.from(JSON.stringify({ node: this.nodeId, waiting })));
+    for (const { subject, waiting, pushed } of this.held.values()) {
+      const report = { node: this.nodeId, waiting, ...(pushed > 0 && { pushed }) };
+      this.bus.publish('client', subject, Buffer.from(JSON.stringify(report)));
     }
   }
 

@@ -5,7 +5,7 @@
  * Invariants:
  * 1. Every request with an allowed reply subject gets exactly one response, whatever its content. If it names a node
  *    (`Kv-Node`), only that node responds. The copies of a named request count as one request (named-requests.ts).
- *    A streamed batch may get further responses before its last one.
+ *    A streamed batch or watch may get further responses before its last one.
  * 2. A write without a reply subject is still executed, and its failure is counted and logged. A read without one is ignored.
  * 3. No response goes to one of the cluster's own subjects: a client that may not publish there must not make a node do
  *    so.
@@ -51,7 +51,7 @@ import { endpoints } from './endpoints.js';
 import { isCountingFind } from './find.js';
 import { Keepalives } from './keepalives.js';
 import { LeaderlessSubjects } from './leaderless-subjects.js';
-import { LongRequest, type Received, type Served } from './long-request.js';
+import { LongRequest, type LongRequestParts, type Received, type Served } from './long-request.js';
 import { forbiddenReplyReason } from './lost-writes.js';
 import { NamedRequests } from './named-requests.js';
 import { PlainRequests } from './plain-requests.js';
@@ -116,6 +116,7 @@ class KvService implements Service {
   readonly responder: Responder;
   readonly ranges: RangeReads;
   private readonly watchAdmission: WatchAdmission;
+  private readonly longRequests: LongRequestParts;
   private readonly watches: ServiceOptions['watches'];
   private readonly beats: Keepalives;
   private readonly cancellations = new Cancellations();
@@ -151,6 +152,8 @@ class KvService implements Service {
     });
     this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits, this.responder.queued);
     this.watchAdmission = new WatchAdmission(this.clock, options.waitingLimits ?? waitingLimits, this.responder.queued);
+    const { responder, cancellations, onSettled } = this;
+    this.longRequests = { nodeId, responder, cancellations, onSettled, longPolls: this.watchAdmission.longPolls };
     this.leaderless = new LeaderlessSubjects(options.map);
     this.keepsCallOrder = () => options.map !== undefined && supports(levelOf(options.map()), 'callOrder');
     this.watches = options.watches;
@@ -300,8 +303,7 @@ class KvService implements Service {
       const work = workOf(endpoint, target, form, message, waitedMs);
       ticket.grow(work.weight);
       if ('wait' in work) {
-        const { longPolls } = this.watchAdmission;
-        const request = new LongRequest(received, ticket, longPolls, this.onSettled, this.cancellations, cancelKey);
+        const request = new LongRequest(this.longRequests, received, ticket, cancelKey);
         work.wait(serving, request);
         if (cancelKey !== undefined) this.cancellations.add(cancelKey, request);
         return;

@@ -1,10 +1,14 @@
-/** The `watch` endpoints: a long poll for changes, whose response carries the resume token for the next request. */
+/**
+ * The `watch` endpoints: a long poll for changes, whose response carries the resume token for the next request. With a
+ * credit, the request gets further responses (`watch-stream.ts`).
+ */
 import { emptyBytes } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   encodePublicAnswer,
   lineageHeader,
   maxTokenInHeader,
+  streamHeader,
   strictLineage,
   tokenBytesPerShard,
   updatesOnlyHeader,
@@ -20,6 +24,7 @@ import { badRequest, type Fields, quoted } from './fields.js';
 import { timeoutOf } from './options.js';
 import { type Answer, bytesField, type Form, headersOf, shownList } from './response.js';
 import { surroundingBytes } from './response-budget.js';
+import { streamOfferIn } from './watch-stream.js';
 
 const usualTimeoutMs = 30_000;
 /** The minimum share of a message that is reserved for the resume token, which takes a few bytes per shard. */
@@ -99,6 +104,7 @@ export function prepareWatch(
   const isStrict = headers?.[lineageHeader] === strictLineage;
   // A mirror of release 0.2 parses its resume tokens and would fail on one with lineage. It always sends `beat`.
   const hasLineage = askedLineage ?? (beat === undefined || hasIdentity(since ?? ''));
+  const offer = streamOfferIn(headers);
   const maxTokenLength = askedLineage === true ? maxTokenInHeader : maxUnaskedTokenInHeader;
   fields.finish();
   if (filter !== undefined && (isExact || isForSite)) {
@@ -106,10 +112,13 @@ export function prepareWatch(
       `${fields.nameOf('filter')} and ${fields.nameOf(isExact ? 'exact' : 'forSite')} exclude each other`,
     );
   }
+  if (offer !== undefined && (isForSite || isStrict))
+    throw badRequest(`header ${streamHeader} cannot be used by a mirror`);
   if (isExact && prefix.length === 0) throw badRequest(`${fields.nameOf('exact')}: there is no key`);
   // The request's fields are not retained while the watcher waits, because there may be thousands of watchers.
   const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: WaitingRequest): void => {
     if (beat !== undefined) request.hold(beats.hold(beat));
+    if (offer !== undefined) request.openStream(offer);
     const tokenBytes = Math.max(maxPayloadBytes * tokenShare, watches.shardCount * tokenBytesPerShard);
     const maxBytes = maxPayloadBytes - tokenBytes - surroundingBytes;
     const pages = pagesOf(form, maxBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);

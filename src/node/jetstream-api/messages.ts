@@ -9,14 +9,9 @@ import {
   responseNeedsWords,
   type Version,
   type VersionPage,
-} from '../../protocol/wire/index.js';
-import {
-  type OrderedBucket,
-  type OrderedReads,
   positionAfter,
-  retainedVersions,
-  type Selection,
-} from '../watch/index.js';
+} from '../../protocol/wire/index.js';
+import { type OrderedBucket, type OrderedReads, retainedVersions, type Selection } from '../watch/index.js';
 
 const none: BusHeaders = {};
 const deleted: BusHeaders = { 'KV-Operation': 'DEL' };

@@ -58,20 +58,20 @@ export class Backfill {
 
   /** Starts a backfill by fixing its target revisions. Returns false if a shard's leader does not respond in time. */
   async begin(): Promise<boolean> {
-    const { feed } = this.cursor.parts.watch;
+    const { feed } = this.cursor;
     while (!this.cursor.shards.every(({ isKnown }) => isKnown)) {
       if (this.cursor.leftMs === 0) return false;
       if (this.cursor.holdDeadline.lacksLeader) this.cursor.query.turns.release();
       await feed.nextNews(this.cursor.leftMs);
     }
-    this.cursor.reading = {
+    this.cursor.noteReading({
       // A target is never below the token's revision, because the token may come from a node whose feed was further
       // ahead.
       targets: this.cursor.shards.map(({ revision }, at) => Math.max(revision, this.cursor.since[at] as number)),
       // Even a watcher at revision 0 may have keys, from a page that it did not finish.
       removals: this.cursor.isNew ? undefined : { shard: 0, revision: this.cursor.since[0] as number },
       last: undefined,
-    };
+    });
     return true;
   }
 
@@ -114,7 +114,7 @@ export class Backfill {
         revision = this.cursor.since[++at] ?? 0;
         continue;
       }
-      this.cursor.reading = { ...reading, removals: { shard: at, revision } };
+      this.cursor.noteReading({ ...reading, removals: { shard: at, revision } });
       if (pages++ > 0 && turns.isSpent()) return turns.cut();
       const told = await this.cursor.removalsAfter(this.cursor.shards[at] as ShardFeed, revision);
       if (told === undefined)
@@ -129,7 +129,7 @@ export class Backfill {
       if (!this.addRemovals(told.changes, reading, at)) return false;
       revision = told.revision;
     }
-    this.cursor.reading = { targets, removals: undefined, last: undefined };
+    this.cursor.noteReading({ targets, removals: undefined, last: undefined });
     return true;
   }
 
@@ -138,18 +138,15 @@ export class Backfill {
       if (removal.revision > (reading.targets[at] as number)) break;
       if (!isSelected(this.cursor.query.selection, removal.key)) continue;
       if (!this.cursor.add(changeOf(removal))) return false;
-      this.cursor.reading = { ...reading, removals: { shard: at, revision: removal.revision } };
+      this.cursor.noteReading({ ...reading, removals: { shard: at, revision: removal.revision } });
     }
     return true;
   }
 
   /** Resets the watch to a full listing, because the record of removed keys no longer reaches back far enough. */
   private beginAnew(targets: Reading['targets']): void {
-    this.cursor.query.events.clear();
-    this.cursor.isReset = true;
-    this.cursor.resetReason ??= 'expired';
-    this.cursor.since = this.cursor.shards.map(() => 0);
-    this.cursor.reading = { targets, removals: undefined, last: undefined };
+    this.cursor.startOver('expired');
+    this.cursor.noteReading({ targets, removals: undefined, last: undefined });
   }
 
   private async readKeys(): Promise<boolean> {
@@ -159,9 +156,7 @@ export class Backfill {
     // Keys that were removed during the scan are missing from it, so the watcher must also reach the leaders' current
     // revisions.
     if (!isWhole || !(await this.cursor.reachNow())) return false;
-    this.cursor.since = [...reading.targets];
-    this.cursor.reading = undefined;
-    this.cursor.isNew = false;
+    this.cursor.startLive(reading.targets);
     return true;
   }
 
@@ -196,7 +191,7 @@ export class Backfill {
   private isOfReading(revision: number, at: number): boolean {
     if (revision <= ((this.cursor.reading as Reading).targets[at] as number))
       return revision > (this.cursor.since[at] as number);
-    this.cursor.ahead[at] = Math.max(this.cursor.ahead[at] as number, revision);
+    this.cursor.mustReach(at, revision);
     return false;
   }
 
@@ -270,7 +265,7 @@ export class Backfill {
     }
     if (!(await this.addChanged(changed))) return 'no room';
     if (!isCut) return 'all';
-    this.cursor.reading = { ...(this.cursor.reading as Reading), last };
+    this.cursor.noteReading({ ...(this.cursor.reading as Reading), last });
     return 'some';
   }
 
@@ -282,7 +277,7 @@ export class Backfill {
 
   private addItem({ key, value, revision, expiresAtMs = 0, lease }: ScanItem): boolean {
     if (!this.cursor.add(this.putOf(key, { value, revision, expiresAtMs }, lease))) return false;
-    this.cursor.reading = { ...(this.cursor.reading as Reading), last: key };
+    this.cursor.noteReading({ ...(this.cursor.reading as Reading), last: key });
     return true;
   }
 
@@ -290,7 +285,7 @@ export class Backfill {
   private addExpired(key: Buffer, revision: number): boolean {
     const change = { kind: KeyChange.Expire, bucketId: this.cursor.query.bucket.id, key, revision };
     if (!this.cursor.add({ ...change, value: undefined, expiresAtMs: 0 })) return false;
-    this.cursor.reading = { ...(this.cursor.reading as Reading), last: key };
+    this.cursor.noteReading({ ...(this.cursor.reading as Reading), last: key });
     return true;
   }
 

@@ -1,6 +1,6 @@
 /**
- * The change feed of one bucket, on a node that has watchers of it. It keeps one long poll open to each node that leads
- * some of the shards, on behalf of all those watchers.
+ * The change feed of one bucket, on a node that has watchers of it. On behalf of all those watchers, it keeps one request
+ * open at each node that leads some of the shards. That leader pushes each change in the turn in which it applies it.
  *
  * Invariants:
  * 1. Once a shard is known, every change up to its `revision` has been passed to `onChanges` in order, or `onGap` has
@@ -10,13 +10,19 @@
  * 3. When contact with a shard's leader is lost, `onLost` is called.
  */
 import type { BucketId, Clock, NodeId, ShardId, Timer } from '../../base/index.js';
-import { type ChangesRequest, FailoverLog, type ShardChange, type ShardChanges } from '../../protocol/wire/index.js';
+import {
+  type ChangesAnswer,
+  type ChangesRequest,
+  FailoverLog,
+  type ShardChange,
+  type ShardChanges,
+} from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
 import type { ChangeRequests } from './change-requests.js';
 import type { Leaders } from './leaders.js';
 import { changesAfter, noneRecent, type Recent, type RecentChanges } from './recent-changes.js';
 
-/** How long a leader holds a long poll. This also bounds the time to notice that the leader has died. */
+/** How long a leader holds a request. This also bounds the time to notice that the leader has died. */
 const waitMs = 1000;
 /** The retry delay when no leader is known, or the leader does not respond. */
 const retryMs = 50;
@@ -244,11 +250,18 @@ export class BucketFeed {
         bucketId,
       },
     };
-    const answer = await questions.ask(node, request);
+    const hear = (answer: ChangesAnswer): void => {
+      this.takeAll(request, answer.shards);
+      const heardUntilMs = this.parts.clock.nowMs() + maxSilenceMs;
+      for (const shard of shards) if (!answer.notLed.includes(shard.shardId)) this.expect(shard, heardUntilMs);
+    };
+    const answer = await questions.ask(node, request, (pushed) => {
+      if (this.isStopped) return;
+      hear(pushed);
+      this.tellNews();
+    });
     if (this.isStopped) return;
-    this.takeAll(request, answer?.shards);
-    const heardUntilMs = this.parts.clock.nowMs() + maxSilenceMs;
-    for (const shard of shards) if (answer?.notLed.includes(shard.shardId) === false) this.expect(shard, heardUntilMs);
+    if (answer !== undefined) hear(answer);
     // If a later request to the node exists, it covers these shards too.
     const isLast = this.inFlight.get(node) === query;
     if (isLast) {

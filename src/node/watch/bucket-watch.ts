@@ -5,6 +5,7 @@ import type { RingraftError, ShardId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import { BucketFeed, type BucketFeedParts } from './bucket-feed.js';
+import { maxUnusedResponses } from './feed-lifetime.js';
 import type { Identity } from './resume-token.js';
 import type { FoundValue, SharedValues } from './shared-values.js';
 import { WatcherGroups, type WatcherGroupsParts } from './watcher-groups.js';
@@ -14,6 +15,8 @@ export type BucketWatchParts = Omit<BucketFeedParts, 'onChanges' | 'onGap' | 'on
     readonly client: Pick<RingraftClient, 'getMany'>;
     readonly bucket: MapBucket;
     readonly values: SharedValues;
+    /** Called when the feed has received many changes, and no watcher has asked for them. */
+    readonly onUnused: () => void;
   };
 
 export class BucketWatch {
@@ -27,6 +30,8 @@ export class BucketWatch {
   /** The number of requests being served, not counting those that wait. */
   users = 0;
   usedMs: number;
+  /** The feed's count of responses when it was last used. */
+  private usedAtAnswers = 0;
   /** Set by `stop`. No request may wait from then on. */
   isReleased = false;
   /**
@@ -42,7 +47,11 @@ export class BucketWatch {
     this.feed = new BucketFeed({
       ...parts,
       bucketId: parts.bucket.id,
-      onChanges: (shard, changes) => this.watcherGroups.onChanges(shard, changes),
+      onChanges: (shard, changes) => {
+        this.watcherGroups.onChanges(shard, changes);
+        if (this.isUsed) this.usedAtAnswers = this.feed.answers;
+        else if (this.feed.answers - this.usedAtAnswers > maxUnusedResponses) parts.onUnused();
+      },
       onGap: (shard, known) => this.watcherGroups.onGap(shard, known),
       // Wakes all waiting requests. Those for keys of other shards go back to waiting.
       onLost: (shard) => this.watcherGroups.onGap(shard, shard.revision),
@@ -54,7 +63,12 @@ export class BucketWatch {
   }
 
   get isUsed(): boolean {
-    return this.users > 0 || this.watcherGroups.size > 0;
+    return this.users > 0 || !this.watcherGroups.isEmpty;
+  }
+
+  noteUse(): void {
+    this.usedMs = this.parts.clock.nowMs();
+    this.usedAtAnswers = this.feed.answers;
   }
 
   /** Reads the key's value at this revision or a later one; undefined if the key does not exist. */

@@ -5,63 +5,19 @@
 import { type Clock, type NodeId, RingraftError, type ShardId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import {
-  changeWords,
-  KeyChange,
-  type MapBucket,
-  type ResetReason,
-  type ShardChanges,
-  type WatchedVersions,
-} from '../../protocol/wire/index.js';
+import { changeWords, KeyChange, type ResetReason, type ShardChanges } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
-import type { ShardFeed } from './bucket-feed.js';
+import type { BucketFeed, ShardFeed } from './bucket-feed.js';
 import type { BucketWatch, ShardAt } from './bucket-watch.js';
 import type { ChangeRequests } from './change-requests.js';
 import { HoldDeadline } from './hold-deadline.js';
 import type { Leaders } from './leaders.js';
-import type { Selection } from './prefix-index.js';
-import type { ReadAdmission } from './read-admission.js';
-import type { EventSink, Pages, WatchAnswer } from './response-format.js';
-import { decodePlace, encodePlace, hasIdentity, type Identity, newestOf, type Reading } from './resume-token.js';
+import type { WatchAnswer } from './response-format.js';
+import { decodePlace, encodePlace, hasIdentity, newestOf, type Reading, type Revisions } from './resume-token.js';
 import { afterSplits } from './split-positions.js';
 import { TokenProof } from './token-proof.js';
+import type { ActiveWatchQuery } from './watch-source.js';
 import type { Woken } from './watcher-groups.js';
-
-export type WatchQuery<Message = unknown> = {
-  readonly bucket: MapBucket;
-  readonly selection: Selection;
-  /** The resume token of the last response. Without one, the watch starts with the existing keys. */
-  readonly since: string | undefined;
-  readonly timeoutMs: number;
-  /** The response reports `isCaughtUp` only once it includes everything that was committed before the request. */
-  readonly isFresh: boolean;
-  /** Without `since`: the watcher wants no existing keys, only later changes. */
-  readonly isFromNow?: boolean | undefined;
-  /** For an ordered bucket: see `versionsHeader`. */
-  readonly versions?: WatchedVersions | undefined;
-  /**
-   * The watcher may hold the last copy of the data. Until its token is validated against every shard, it gets no
-   * response other than NO_LEADER.
-   */
-  readonly isStrict?: boolean | undefined;
-  /** The watcher retries on its own, so even a request without a token may be ended before its timeout. */
-  readonly hasBeat?: boolean | undefined;
-  /** The watcher is another site that also writes the bucket. It receives the encoded CRDT objects. */
-  readonly isForSite?: boolean;
-  /** With `isForSite`: a token up to which every node of the other site has all changes. */
-  readonly settled?: string | undefined;
-  readonly pages: Pages<Message>;
-};
-
-/** A watch request while its response is being built. */
-export type ActiveWatchQuery = Omit<WatchQuery, 'pages'> & {
-  readonly events: EventSink;
-  readonly turns: ReadAdmission;
-  /** The identity for the response's token. Without one, the token has the format of release 0.2. */
-  readonly identity?: Identity | undefined;
-  /** Why `since` does not belong to this bucket (`IdentityCheck`); undefined if there is no sign of that. */
-  readonly foreign?: ResetReason | undefined;
-};
 
 export type CursorQuery = ActiveWatchQuery & {
   readonly selectionNumber: number;
@@ -94,19 +50,18 @@ const maxChangeBytes = 256 * 1024;
 export class Cursor {
   readonly shards: readonly ShardFeed[];
   readonly holdDeadline: HoldDeadline;
+  readonly feed: BucketFeed;
   /** `since` and `ahead` hold one revision per entry of `shards`: see `Place`. */
-  since: number[];
-  ahead: number[];
+  private place: { since: number[]; ahead: number[]; reading: Reading | undefined };
   /**
    * Whether the watcher may already have changes up to `ahead`. An example is a mirror that was interrupted within a
    * page.
    */
   readonly mayHaveAhead: boolean;
-  reading: Reading | undefined;
   /** The watcher has been told that it is caught up at `since`. */
-  isTold: boolean;
-  isReset = false;
-  resetReason: ResetReason | undefined;
+  private wasTold: boolean;
+  /** Set if the watcher must discard what it has. */
+  private reset: { readonly reason: ResetReason | undefined } | undefined;
   readonly proof: TokenProof;
   /**
    * The request's token had no failover numbers, so its revisions may stay ahead of the shards' forever. The next token
@@ -116,7 +71,7 @@ export class Cursor {
   /** The last response that `told` built lacks its failover numbers: see `named`. */
   private lacksNumbers = false;
   /** The watcher has no usable position yet. */
-  isNew: boolean;
+  private lacksPlace: boolean;
   /** The indexes of the shards whose leaders must report their revisions before anything is sent. */
   readonly unsure: readonly number[] = [];
 
@@ -127,13 +82,14 @@ export class Cursor {
     const { watch, clock, shardAt } = parts;
     const { selection, bucket, since, selectionNumber, woken, foreign } = query;
     const { shards } = watch.feed;
+    this.feed = watch.feed;
     const only = selection.isExact ? shardAt(ringHash(selection.prefix)) : undefined;
     this.shards = only === undefined ? shards : shards.filter(({ shardId }) => shardId === only);
     const held = { timeoutMs: query.timeoutMs, hasWaited: woken !== undefined, hasBeat: query.hasBeat === true };
     this.holdDeadline = new HoldDeadline(clock, watch.feed, this.shards, held);
-    this.since = this.shards.map((shard) => (woken === undefined ? 0 : (woken.get(shard) ?? shard.revision)));
-    this.ahead = [...this.since];
-    this.isTold = woken !== undefined;
+    const start = this.shards.map((shard) => (woken === undefined ? 0 : (woken.get(shard) ?? shard.revision)));
+    this.place = { since: start, ahead: [...start], reading: undefined };
+    this.wasTold = woken !== undefined;
     const given = since === undefined || (foreign !== undefined && hasIdentity(since)) ? undefined : decodePlace(since);
     if (given !== undefined && given.selection !== selectionNumber) {
       throw new RingraftError('BAD_REQUEST', '"since" is the token of a watch of other keys, or of another cluster');
@@ -147,16 +103,84 @@ export class Cursor {
     this.unsure = unsure;
     this.mayHaveAhead = given?.ahead !== undefined && given.isAheadUnsent !== true;
     const isSame = place?.bucketId === bucket.id && place.since.length === this.shards.length;
-    this.isNew = woken === undefined && !isSame;
-    this.isReset = since !== undefined && this.isNew;
-    if (this.isReset) this.resetReason = isExpired ? 'expired' : foreign;
+    this.lacksPlace = woken === undefined && !isSame;
+    if (since !== undefined && this.isNew) this.reset = { reason: isExpired ? 'expired' : foreign };
     this.proof = new TokenProof({ clock, feed: watch.feed, shards: this.shards }, claims);
     this.mayLackNumbers = isSame && claims === undefined;
     if (place === undefined || this.isNew) return;
-    this.since = [...place.since];
-    this.ahead = [...(place.ahead ?? place.since)];
-    this.isTold = place.isTold;
-    this.reading = place.reading;
+    this.place = { since: [...place.since], ahead: [...(place.ahead ?? place.since)], reading: place.reading };
+    this.wasTold = place.isTold;
+  }
+
+  get since(): Revisions {
+    return this.place.since;
+  }
+
+  get ahead(): Revisions {
+    return this.place.ahead;
+  }
+
+  /** The progress of the backfill, if one is running. */
+  get reading(): Reading | undefined {
+    return this.place.reading;
+  }
+
+  get isNew(): boolean {
+    return this.lacksPlace;
+  }
+
+  get isTold(): boolean {
+    return this.wasTold;
+  }
+
+  get isReset(): boolean {
+    return this.reset !== undefined;
+  }
+
+  /** Whether a caught-up watcher still has all that the feed has, so that it can wait for the feed's next change. */
+  get isAtHead(): boolean {
+    const { feed, since } = this;
+    const isAt = (shard: ShardFeed, at: number): boolean => shard.revision === since[at] && feed.isHeard(shard);
+    return !this.parts.watch.isReleased && this.shards.every(isAt);
+  }
+
+  /** All of a caught-up watcher's position. */
+  get position(): Woken {
+    return new Map(this.shards.map((shard, at) => [shard, this.since[at] as number]));
+  }
+
+  /** Records that the watcher has been sent the shard's changes up to the revision. */
+  advance(at: number, revision: number): void {
+    this.place.since[at] = Math.max(this.since[at] as number, revision);
+  }
+
+  /** Records that the watcher is not caught up before it has reached the revision. */
+  mustReach(at: number, revision: number): void {
+    this.place.ahead[at] = Math.max(this.ahead[at] as number, revision);
+  }
+
+  /** Starts a backfill, or records its progress. */
+  noteReading(reading: Reading): void {
+    this.place.reading = reading;
+  }
+
+  /** Ends the backfill, or skips it. The watcher goes on with the changes after these revisions. */
+  startLive(revisions: Revisions): void {
+    this.place.since = [...revisions];
+    this.place.reading = undefined;
+    this.lacksPlace = false;
+  }
+
+  /** Discards the page so far, and makes the watcher discard all that it has. */
+  startOver(reason: ResetReason): void {
+    this.query.events.clear();
+    this.place.since = this.shards.map(() => 0);
+    this.reset = { reason: reason === 'diverged' ? reason : (this.reset?.reason ?? reason) };
+  }
+
+  /** Makes the response report `isCaughtUp` even if nothing has changed. */
+  forgetTold(): void {
+    this.wasTold = false;
   }
 
   get leftMs(): number {
@@ -227,12 +251,11 @@ export class Cursor {
    * Returns the indexes of the shards for which that failed.
    */
   async reach(places: readonly number[]): Promise<readonly number[]> {
-    const { shards, ahead, parts } = this;
-    const silent = new Set(await parts.watch.feed.confirm(places.map((at) => shards[at] as ShardFeed)));
+    const { shards, feed, ahead } = this;
+    const silent = new Set(await feed.confirm(places.map((at) => shards[at] as ShardFeed)));
     const isSilent = (at: number): boolean => silent.has(shards[at] as ShardFeed) || !this.proof.isProven(at);
-    for (const at of places) {
-      if (!isSilent(at)) ahead[at] = Math.max(shards[at]?.revision ?? 0, ahead[at] as number);
-    }
+    // A reset replaces the array. The revisions then belong to the history that the watcher has left.
+    for (const at of places) if (!isSilent(at) && ahead === this.ahead) this.mustReach(at, shards[at]?.revision ?? 0);
     return places.filter(isSilent);
   }
 
@@ -273,7 +296,8 @@ export class Cursor {
       identity,
     };
     const token = encodePlace({ ...place, numbers });
-    const { isReset, resetReason } = this;
+    const { isReset } = this;
+    const resetReason = this.reset?.reason;
     return {
       since: token.length > maxTokenLength ? encodePlace(place) : token,
       isCaughtUp,
@@ -302,14 +326,11 @@ export class Cursor {
       isRefuted = await this.proof.judge(isUrgent);
     }
     if (!isRefuted) return false;
-    this.query.events.clear();
-    this.since = this.shards.map(() => 0);
-    this.ahead = [...this.since];
-    this.reading = undefined;
-    this.isTold = false;
-    this.isNew = true;
-    this.isReset = true;
-    this.resetReason = 'diverged';
+    this.startOver('diverged');
+    this.place.ahead = [...this.since];
+    this.place.reading = undefined;
+    this.wasTold = false;
+    this.lacksPlace = true;
     return true;
   }
 }

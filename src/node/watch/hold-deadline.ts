@@ -2,7 +2,7 @@
  * Decides how long a node holds a watch request. While the leaders of all watched shards are reachable, it holds the
  * request until its timeout. Otherwise it ends the request early, so that the watcher can try a node that reaches them.
  */
-import type { Clock, Timer } from '../../base/index.js';
+import { type Clock, withDeadline } from '../../base/index.js';
 import type { BucketFeed, ShardFeed } from './bucket-feed.js';
 
 /**
@@ -48,18 +48,10 @@ export class HoldDeadline {
    * unobserved.
    */
   async unlessGivenUp<T>(work: Promise<T>): Promise<T | undefined> {
-    let timer: Timer | undefined;
-    const givenUp = new Promise<undefined>((resolve) => {
-      const look = (): void => {
-        if (this.lacksLeader && this.leftMs === 0) resolve(undefined);
-        else timer = this.clock.after(lookEveryMs, look);
-      };
-      timer = this.clock.after(lookEveryMs, look);
-    });
-    try {
-      return await Promise.race([work, givenUp]);
-    } finally {
-      timer?.cancel();
+    const done = work.then((result) => ({ result }));
+    for (;;) {
+      const outcome = await withDeadline(this.clock, lookEveryMs, done, undefined);
+      if (outcome !== undefined || (this.lacksLeader && this.leftMs === 0)) return outcome?.result;
     }
   }
 }

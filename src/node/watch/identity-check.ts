@@ -13,7 +13,7 @@ import {
   type ResetReason,
   removedBucketsOf,
 } from '../../protocol/wire/index.js';
-import type { WatchQuery } from './cursor.js';
+import type { WatchQuery } from './watch-source.js';
 import { headOf, type Identity } from './resume-token.js';
 
 export type Presented = Pick<WatchQuery, 'bucket' | 'selection'> & { readonly since: string };

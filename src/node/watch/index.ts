@@ -1,14 +1,14 @@
 export type { SiteDots } from '../leaderless/index.js';
 export type { OwnChanges } from './change-requests.js';
-export type { WatchQuery } from './cursor.js';
-export { hasSeen } from './leaderless-request.js';
+export { hasSeen } from './leaderless-token.js';
 export type { LeaderLocations } from './leaders.js';
-export { positionAfter } from './ordered/ordered-feed.js';
 export { type OrderedReads, retainedVersions } from './ordered/ordered-reads.js';
 export { isOrdered, type OrderedBucket } from './ordered/version-requests.js';
 export type { Selection } from './prefix-index.js';
 export type { EventSink, Pages, WatchAnswer, WatchEvent } from './response-format.js';
 export { greatestRevision, hasIdentity, joinedTokens, rewoundToken, withoutLineage } from './resume-token.js';
 export type { RetainedRemovals } from './retained-removals.js';
+export type { WatchQuery } from './watch-source.js';
+export type { WatchedMap } from './watched-map.js';
 export type { ResponseSink } from './watcher-groups.js';
-export { type WatchedMap, Watches, type WatchesParts } from './watches.js';
+export { Watches, type WatchesParts } from './watches.js';

@@ -9,8 +9,6 @@ import { type BucketId, type Clock, RingraftError, type ShardId } from '../../ba
 import { ringHash } from '../../protocol/ring/index.js';
 import type { ResetReason } from '../../protocol/wire/index.js';
 import {
-  ByteReader,
-  ByteWriter,
   beyond,
   encodeObject,
   type Found,
@@ -18,21 +16,18 @@ import {
   joined,
   type LeaderlessBucket,
   noContext,
-  readContext,
-  type SiteDots,
   shown,
   type VersionVector,
   type WatchedReplicas,
-  writeContext,
 } from '../leaderless/index.js';
-import type { ActiveWatchQuery } from './cursor.js';
 import { minHoldMs } from './hold-deadline.js';
+import { inherited, type LeaderlessToken, readToken, writeToken } from './leaderless-token.js';
 import type { Listener } from './listeners.js';
 import type { Selection } from './prefix-index.js';
 import { backfillKind, maxRecordsAPage } from './read-admission.js';
 import type { WatchAnswer, WatchEvent } from './response-format.js';
-import { leaderlessVersion, partsOfToken, withIdentity } from './resume-token.js';
-import { readVectors, writeVectors } from './token-vectors.js';
+import { partsOfToken, withIdentity } from './resume-token.js';
+import type { ActiveWatchQuery } from './watch-source.js';
 
 const retryMs = 50;
 /** The polling interval for shards that have no replica on this node. */
@@ -63,69 +58,6 @@ function common(one: VersionVector, other: VersionVector): VersionVector {
  */
 const isOfSite = ({ object: { entries, context } }: FoundKey, seen: VersionVector): boolean =>
   entries.some(({ actor }) => seen.has(actor)) || [...context.keys()].some((actor) => seen.has(actor));
-
-type LeaderlessToken = {
-  readonly bucketId: number;
-  readonly selectionNumber: number;
-  readonly isTold: boolean;
-  /** One version vector per shard, in ring order. */
-  readonly seen: readonly VersionVector[];
-  /** During a full listing: the last key that was sent. */
-  readonly last: Buffer | undefined;
-  /** One version vector per shard: see `LeaderlessRequest.missing`. The list is empty if no shard has missing dots. */
-  readonly missing: readonly VersionVector[];
-};
-
-/** Returns undefined for a token of another version. Throws CORRUPT. */
-function readToken(bytes: Buffer): LeaderlessToken | undefined {
-  const reader = new ByteReader(bytes);
-  if (reader.u8() !== leaderlessVersion) return undefined;
-  const flags = reader.u8();
-  const bucketId = reader.count();
-  const selectionNumber = reader.count();
-  const length = reader.countOf(1);
-  const seen = (flags & 8) === 0 ? Array.from({ length }, () => readContext(reader)) : readVectors(reader, length);
-  const last = Buffer.from(reader.piece());
-  const missing = (flags & 4) === 0 ? [] : seen.map(() => readContext(reader));
-  const isTold = (flags & 1) !== 0;
-  return { bucketId, selectionNumber, isTold, seen, last: (flags & 2) !== 0 ? last : undefined, missing };
-}
-
-/**
- * Given one item for each shard of an older layout, returns one for each of `shards`: that of the shard it was split
- * off. All lists are in ring order. Splits assign ids in ascending order, so the higher ids are the newer shards.
- */
-function inherited<Item>(shards: readonly ShardId[], items: readonly Item[]): readonly Item[] {
-  if (items.length === shards.length) return items;
-  let at = -1;
-  return shards.map((shardId) => items[shardId <= items.length ? ++at : at] as Item);
-}
-
-/**
- * Whether the token covers all these dots of the bucket. `shards` must be in ring order. The token and the dots may be
- * from before a split.
- */
-export function hasSeen(
-  token: string,
-  { id }: { readonly id: BucketId },
-  shards: readonly ShardId[],
-  events: SiteDots,
-): boolean {
-  try {
-    const told = readToken(Buffer.from(token, 'base64url'));
-    // A token in the middle of a full listing guarantees nothing yet.
-    if (told === undefined || told.last !== undefined || told.bucketId !== id) return false;
-    const clocks = shards.flatMap((shardId) => events.get(shardId) ?? []);
-    if (told.seen.length > shards.length || clocks.length < events.size) return false;
-    const seen = inherited(shards, told.seen);
-    return inherited(shards, clocks).every((clock, at) =>
-      [...(clock?.stretches() ?? [])].every(([actor, , last]) => (seen[at]?.get(actor) ?? 0) >= last),
-    );
-  } catch (error) {
-    if (error instanceof RingraftError) return false;
-    throw error;
-  }
-}
 
 export class LeaderlessRequest {
   private readonly endsMs: number;
@@ -216,28 +148,18 @@ export class LeaderlessRequest {
   }
 
   private told(isCaughtUp: boolean): WatchAnswer {
-    const writer = new ByteWriter();
-    writer.u8(leaderlessVersion);
-    const hasHalves = this.shards.length > this.arcs.foundingCount;
-    writer.u8(
-      (isCaughtUp ? 1 : 0) |
-        (this.last === undefined ? 0 : 2) |
-        (this.missing.size === 0 ? 0 : 4) |
-        (hasHalves ? 8 : 0),
-    );
-    writer.count(this.query.bucket.id);
-    writer.count(this.parts.selectionNumber);
-    writer.count(this.shards.length);
-    const vectors = this.shards.map((shardId) => this.seen.get(shardId) ?? noContext);
-    if (hasHalves) writeVectors(writer, vectors);
-    else for (const vector of vectors) writeContext(writer, vector);
-    writer.piece(this.last ?? Buffer.alloc(0));
-    if (this.missing.size > 0) {
-      for (const shardId of this.shards) writeContext(writer, this.missing.get(shardId) ?? noContext);
-    }
     const { isForSite, bucket } = this.query;
+    const { shards, last, seen, missing } = this;
+    const token = {
+      bucketId: bucket.id,
+      selectionNumber: this.parts.selectionNumber,
+      isTold: isCaughtUp,
+      last,
+      seen: shards.map((shardId) => seen.get(shardId) ?? noContext),
+      missing: missing.size === 0 ? [] : shards.map((shardId) => missing.get(shardId) ?? noContext),
+    };
     const merge = isForSite === true ? { merge: bucket.merging.kind } : {};
-    const since = withIdentity(this.query.identity, writer.finish().toString('base64url'));
+    const since = withIdentity(this.query.identity, writeToken(token, shards.length > this.arcs.foundingCount));
     const resetReason = this.resetReason;
     return { since, isCaughtUp, isReset: this.isReset, ...(resetReason && { resetReason }), ...merge };
   }

@@ -33,12 +33,22 @@ export class Leaders {
   of(shardId: ShardId): NodeId | undefined {
     const wrong = this.wrong.get(shardId);
     const wasWrong = wrong !== undefined && this.clock.nowMs() < wrong.untilMs;
-    const thought = this.homes.leaderOf(shardId) ?? this.told.get(shardId);
+    const thought = this.knownOf(shardId);
     const isDoubted = thought === undefined || this.isResting(thought) || (wasWrong && wrong.node === thought);
     if (!isDoubted) return thought;
     if (wasWrong) return undefined;
     const others = this.homes.replicasOf(shardId).filter((node) => !this.isResting(node));
     return others[this.turn++ % others.length];
+  }
+
+  /** The node that is known to lead all these shards, if there is one. */
+  ofAll(shardIds: readonly ShardId[]): NodeId | undefined {
+    const [first, ...others] = shardIds.map((shardId) => this.knownOf(shardId));
+    return first !== undefined && !this.isResting(first) && others.every((node) => node === first) ? first : undefined;
+  }
+
+  private knownOf(shardId: ShardId): NodeId | undefined {
+    return this.homes.leaderOf(shardId) ?? this.told.get(shardId);
   }
 
   /** Records that the node does not lead the shard, or did not respond. `leader` is its leader hint, if it gave one. */

@@ -10,7 +10,7 @@
  * 3. A claim whose span has left the failover log cannot be proven, and counts as refuted: a mirror must not delete
  *    keys on a guess.
  */
-import { type Clock, RingraftError, type Timer } from '../../base/index.js';
+import { type Clock, RingraftError, withDeadline } from '../../base/index.js';
 import type { BucketFeed, ShardFeed } from './bucket-feed.js';
 import type { Claim, Revisions } from './resume-token.js';
 
@@ -104,12 +104,8 @@ export class TokenProof {
     if (places.length === 0) return places;
     const { feed, clock } = this.parts;
     const shards = places.map((at) => this.shardAt(at));
-    let timer: Timer | undefined;
-    const late = new Promise<readonly ShardFeed[]>((resolve) => {
-      if (!isUrgent) timer = clock.after(confirmTimeoutMs, () => resolve(shards));
-    });
-    const silent = new Set(await Promise.race([feed.confirm(shards), late]));
-    timer?.cancel();
+    const confirming = feed.confirm(shards);
+    const silent = new Set(await (isUrgent ? confirming : withDeadline(clock, confirmTimeoutMs, confirming, shards)));
     if (feed.isRewound) throw new RingraftError('BUSY', 'a shard went back to an earlier state: ask again');
     return places.filter((at) => !silent.has(this.shardAt(at)));
   }

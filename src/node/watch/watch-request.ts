@@ -9,7 +9,7 @@
  * 3. `isCaughtUp` is reported only if nothing is missing up to `since` and nothing newer was sent. The watcher then has
  *    a point-in-time state of each shard.
  */
-import { append, hasCode, RingraftError, type Timer, unavailableCodes } from '../../base/index.js';
+import { append, hasCode, RingraftError, unavailableCodes, withDeadline } from '../../base/index.js';
 import { KeyChange, type ShardChange, type ShardChanges } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
 import { Backfill } from './backfill.js';
@@ -42,7 +42,7 @@ type Next = 'look again' | 'wait';
 type Outcome = 'told' | 'no room' | 'later';
 
 export class WatchRequest {
-  private readonly cursor: Cursor;
+  readonly cursor: Cursor;
   private readonly backfill: Backfill;
   /** For a fresh request: the indexes of the shards whose leaders have not reported their revisions yet. */
   private unreached: readonly number[] = [];
@@ -84,7 +84,7 @@ export class WatchRequest {
     if (isFresh) {
       this.unreached = this.cursor.places;
       // A fresh request gets a response even if nothing has changed.
-      this.cursor.isTold = false;
+      this.cursor.forgetTold();
     }
     for (;;) {
       if (!proof.isComplete) await this.prove(this.cursor.reading !== undefined);
@@ -113,9 +113,7 @@ export class WatchRequest {
   private async skipExisting(): Promise<void> {
     const { cursor } = this;
     if (!(await cursor.reachNow())) throw this.noLeader();
-    cursor.since = [...cursor.ahead];
-    cursor.reading = undefined;
-    cursor.isNew = false;
+    cursor.startLive(cursor.ahead);
   }
 
   /**
@@ -136,16 +134,11 @@ export class WatchRequest {
       this.unreached = silent;
       this.reaching = undefined;
     });
-    let timer: Timer | undefined;
-    const late = new Promise<void>((resolve) => {
-      timer = this.cursor.parts.clock.after(Math.min(reachWaitMs, this.cursor.leftMs), resolve);
-    });
-    await Promise.race([this.reaching, late]);
-    timer?.cancel();
+    await withDeadline(this.cursor.parts.clock, Math.min(reachWaitMs, this.cursor.leftMs), this.reaching, undefined);
   }
 
   private noLeader(asked: readonly number[] = []): RingraftError {
-    const { feed } = this.cursor.parts.watch;
+    const { feed } = this.cursor;
     const silent = this.cursor.shards
       .filter((shard, at) => !feed.isHeard(shard) || asked.includes(at))
       .map(({ shardId }) => shardId);
@@ -154,7 +147,7 @@ export class WatchRequest {
 
   /** Adds the live changes to the response. */
   private async live(): Promise<WatchAnswer | Next> {
-    const { feed } = this.cursor.parts.watch;
+    const { feed } = this.cursor;
     const { events, turns } = this.cursor.query;
     const { answers } = feed;
     const news = await this.news();
@@ -180,8 +173,7 @@ export class WatchRequest {
       for (const change of changes) {
         bytes += eventBytes + change.key.length + (change.value?.length ?? 0);
         if (bytes > maxUnadmittedBytes) return true;
-        if (lacksValue(change) && !this.cursor.parts.watch.feed.isLost(this.cursor.shards[at] as ShardFeed))
-          return true;
+        if (lacksValue(change) && !this.cursor.feed.isLost(this.cursor.shards[at] as ShardFeed)) return true;
       }
     }
     return false;
@@ -192,7 +184,7 @@ export class WatchRequest {
    * from before the changes were collected.
    */
   private async conclude(answers: number): Promise<WatchAnswer | Next> {
-    const { feed } = this.cursor.parts.watch;
+    const { feed } = this.cursor;
     const { events } = this.cursor.query;
     const isSure = this.unreached.length === 0 && !this.isWithoutLeader;
     const isCurrent =
@@ -236,7 +228,7 @@ export class WatchRequest {
    * backfill is needed.
    */
   private async news(): Promise<readonly ShardUpdate[] | undefined> {
-    const { feed } = this.cursor.parts.watch;
+    const { feed } = this.cursor;
     const all: ShardUpdate[] = [];
     const forgotten: number[] = [];
     this.isWithoutLeader = false;
@@ -318,7 +310,7 @@ export class WatchRequest {
     for (const [at, { revision, changes }] of news.entries()) {
       // Fast path, since most shards have no change for a given watcher.
       if (changes.length === 0) {
-        this.cursor.since[at] = Math.max(this.cursor.since[at] as number, revision);
+        this.cursor.advance(at, revision);
         continue;
       }
       const newest = new Map<string, Change>();
@@ -330,11 +322,11 @@ export class WatchRequest {
       }
       const outcome = await this.tellAll(newest.values(), at);
       if (outcome === 'told') {
-        this.cursor.since[at] = Math.max(this.cursor.since[at] as number, revision);
+        this.cursor.advance(at, revision);
         continue;
       }
       // Older changes of keys that changed again were skipped, so the watcher has to reach this revision.
-      this.cursor.ahead[at] = Math.max(this.cursor.ahead[at] as number, revision);
+      this.cursor.mustReach(at, revision);
       if (outcome === 'no room') return false;
       // The changes of other shards do not wait for this one.
       this.isWithoutLeader = true;
@@ -352,7 +344,7 @@ export class WatchRequest {
       }
       const outcome = await this.tellOne(change, at);
       if (outcome !== 'told') return outcome;
-      this.cursor.since[at] = change.revision;
+      this.cursor.advance(at, change.revision);
     }
     return 'told';
   }
@@ -366,18 +358,10 @@ export class WatchRequest {
         throw error;
       },
     );
-    let timer: Timer | undefined;
-    const late = new Promise<boolean>((resolve) => {
-      timer = clock.after(Math.max(0, this.readDeadlineMs - clock.nowMs()), () => resolve(false));
-    });
-    try {
-      const isRead = await Promise.race([read, late]);
-      // Each successful read extends the deadline, because it shows that the leader is responding.
-      if (isRead) this.readDeadlineMs = clock.nowMs() + readWaitMs;
-      return isRead;
-    } finally {
-      timer?.cancel();
-    }
+    const isRead = await withDeadline(clock, Math.max(0, this.readDeadlineMs - clock.nowMs()), read, false);
+    // Each successful read extends the deadline, because it shows that the leader is responding.
+    if (isRead) this.readDeadlineMs = clock.nowMs() + readWaitMs;
+    return isRead;
   }
 
   private async tellOne(change: Change, at: number): Promise<Outcome> {
@@ -392,7 +376,7 @@ export class WatchRequest {
     }
     // If the key has changed again, the newer value is not sent out of order: it follows with its own change.
     if (found.revision === change.revision) return add({ ...change, ...found });
-    this.cursor.ahead[at] = Math.max(this.cursor.ahead[at] as number, found.revision);
+    this.cursor.mustReach(at, found.revision);
     return 'told';
   }
 }

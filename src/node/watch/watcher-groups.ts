@@ -7,7 +7,7 @@
  * 2. No request joins a group that has been woken, because it may already have the changes that the group has yet to be
  *    sent.
  */
-import { append, type Clock, type RingraftError, type Timer } from '../../base/index.js';
+import { append, type Clock, type NodeId, type RingraftError, type Timer } from '../../base/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
 import type { ShardFeed } from './bucket-feed.js';
 import { PrefixIndex, type Selection } from './prefix-index.js';
@@ -17,10 +17,15 @@ import type { Pages } from './response-format.js';
 /** The position of a woken group in each shard that woke it. In the other shards it is at the feed's revision. */
 export type Woken = ReadonlyMap<ShardFeed, number>;
 
-/** Receives the outcome of a request: exactly one call of `answer` or `fail`. */
+/** Receives the outcome of a request: any number of pushed pages, and then exactly one call of `answer` or `fail`. */
 export type ResponseSink<Message = unknown> = HeldRequest & {
-  /** May return a promise that resolves when the message has left the node, or was refused. */
-  answer(message: Message): unknown;
+  /** Sends a page at once, and leaves the request open. Returns false, and sends nothing, if the page must end it. */
+  push?(message: Message): boolean;
+  /**
+   * May return a promise that resolves when the message has left the node, or was refused. `leader` is the node that
+   * leads all watched shards, if there is one.
+   */
+  answer(message: Message, leader?: NodeId): unknown;
   fail(reason: unknown): void;
 };
 
@@ -82,6 +87,10 @@ export class WatcherGroups {
     let size = 0;
     for (const { waiters } of this.waiting.all) size += waiters.length;
     return size;
+  }
+
+  get isEmpty(): boolean {
+    return this.waiting.all.size === 0;
   }
 
   /** Makes the group's requests wait. They must all be caught up with the feed. */
@@ -184,6 +193,6 @@ export class WatcherGroups {
 
   private remove(group: WatcherGroup): void {
     this.waiting.remove(group.selection, group);
-    if (this.waiting.all.size === 0) this.rest();
+    if (this.isEmpty) this.rest();
   }
 }

@@ -49,6 +49,7 @@ export { maxBucketsOfEveryNode, type ReceptionStatus, type StandbyObstacle } fro
 export * from './recovery.js';
 export * from './request-checks.js';
 export * from './request-weights.js';
+export * from './response-streams.js';
 export * from './scan-codec.js';
 export * from './scan-snapshots.js';
 export * from './service-codec.js';

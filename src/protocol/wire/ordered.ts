@@ -96,6 +96,15 @@ export type VersionPage = HistoryClaim & {
   readonly wallMs: number;
 };
 
+/** What a reader has: everything up to revision `after`, in the history that the claim names. */
+export type VersionPosition = HistoryClaim & { readonly after: number };
+
+export const positionAfter = ({ upTo: after, shardRevision, failoverNumber }: VersionPage): VersionPosition => ({
+  after,
+  shardRevision,
+  failoverNumber,
+});
+
 /** The value of a `Replay` that carries no version is only the revision that the bucket skips to. */
 const skipBytes = 6;
 

@@ -13,10 +13,11 @@ import {
   changeWords,
   type KeyVersion,
   Mark,
+  positionAfter,
   type VersionPage,
   type VersionQuery,
 } from '../../../protocol/wire/index.js';
-import { type OrderedBucket, positionAfter, retainedVersions, type Selection } from '../../watch/index.js';
+import { type OrderedBucket, retainedVersions, type Selection } from '../../watch/index.js';
 import { headersOf, isMessage, outlinePages, readMs, selectionIn } from '../messages.js';
 import { type Entry, isDeliverable, sizeOf } from './entries.js';
 import type { ConsumerSettings } from './settings.js';

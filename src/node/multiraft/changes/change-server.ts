@@ -1,7 +1,7 @@
 /**
  * Serves the changes of the shards led here to nodes that have watchers, by long polling. A request is answered as soon
  * as there are changes, or when its wait time ends. Each request carries the revisions that its sender knows, so no
- * state is kept between requests.
+ * state is kept between requests. A request with a credit is repeated here after each response (`change-stream.ts`).
  *
  * Invariants:
  * 1. Every request gets one response, unless this node stops.
@@ -26,7 +26,7 @@ import {
   WorkQueue,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import type { Bus, BusMessage, BusSubscription, PublishOptions } from '../../../protocol/transport/index.js';
 import {
   type ChangesAnswer,
   type ChangesRequest,
@@ -37,6 +37,8 @@ import {
   type ResetReason,
   type ShardChange,
   type ShardChanges,
+  StreamSender,
+  streamCreditIn,
 } from '../../../protocol/wire/index.js';
 import type { Change, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
@@ -53,6 +55,7 @@ import {
   wireRemoval,
   withValueUpTo,
 } from './change-responses.js';
+import { streamChanges } from './change-stream.js';
 import { QuietShards } from './quiet-shards.js';
 import { VersionServer } from './version-server.js';
 
@@ -146,7 +149,7 @@ export class ChangeServer {
     this.subscription?.unsubscribe();
   }
 
-  private receive({ payload, replyTo }: BusMessage): void {
+  private receive({ payload, replyTo, headers }: BusMessage): void {
     if (replyTo === undefined) return;
     let request: ChangesRequest;
     try {
@@ -157,12 +160,26 @@ export class ChangeServer {
       this.parts.logger.warn({}, 'dropped a malformed request for changes');
       return;
     }
-    this.ask(request, (answer) => this.parts.bus.publish('client', replyTo, encodeChangesAnswer(answer)));
+    const { bus, clock, options } = this.parts;
+    const publish = (response: Buffer, how?: PublishOptions): void => bus.publish('client', replyTo, response, how);
+    const creditBytes = streamCreditIn(headers);
+    if (creditBytes === undefined) {
+      this.ask(request, (answer) => publish(encodeChangesAnswer(answer)));
+      return;
+    }
+    this.counters.changeQuestions++;
+    const sender = new StreamSender(creditBytes, options.nodeId);
+    const serve = (next: ChangesRequest, done: Done): void => this.serve(next, done);
+    streamChanges({ clock, sender, serve, publish }, { ...request, waitMs: Math.min(request.waitMs, maxWaitMs) });
   }
 
   /** Handles one request. This node's own watchers call it directly, without NATS. */
   ask(request: ChangesRequest, done: Done): void {
     this.counters.changeQuestions++;
+    this.serve(request, done);
+  }
+
+  private serve(request: ChangesRequest, done: Done): void {
     if (request.versions) {
       this.versions.ask(request, request.versions, this.capacityFor(request), done);
       return;

@@ -1,25 +1,17 @@
 /**
- * Follows one ordered bucket for all its watchers on this node, with one long poll at the leader.
+ * Follows one ordered bucket for all its watchers on this node, with one request at the leader, which pushes each version.
  *
  * Invariants:
  * 1. The feed serves only a reader whose claim it has seen to be part of its own history.
  * 2. It stops when it cannot be sure to have every marker, or has lost the leader. Its readers then ask the leader.
  */
 import { type Clock, emptyBytes, pause, type Timer } from '../../../base/index.js';
-import { type HistoryClaim, hasNews, type VersionPage } from '../../../protocol/wire/index.js';
+import { hasNews, positionAfter, type VersionPage, type VersionPosition } from '../../../protocol/wire/index.js';
 import { VersionTail } from '../../../storage/state-machine/index.js';
+import { keptMs, maxUnusedResponses } from '../feed-lifetime.js';
 import { isSelected, PrefixIndex, type Selection } from '../prefix-index.js';
 import type { HeldRequest } from '../read-admission.js';
 import { type OrderedBucket, retryMs, type VersionRequests } from './version-requests.js';
-
-/** What a reader has: everything up to revision `after`, in the history that the claim names. */
-export type VersionPosition = HistoryClaim & { readonly after: number };
-
-export const positionAfter = ({ upTo: after, shardRevision, failoverNumber }: VersionPage): VersionPosition => ({
-  after,
-  shardRevision,
-  failoverNumber,
-});
 
 export type OrderedFeedParts = {
   readonly clock: Clock;
@@ -36,8 +28,6 @@ const everything: Selection = { prefix: emptyBytes, isExact: false };
 /** Short, because a leader that is cut off shows only when a poll times out. */
 const pollMs = 1000;
 const maxSilenceMs = 1000;
-/** The feed stops when no watcher has used it for this long. */
-const keptMs = 60_000;
 const pageLimits = { maxBytes: 256 * 1024, maxCount: 4096 };
 const maxSpans = 16;
 
@@ -56,6 +46,7 @@ export class OrderedFeed {
   /** For the latest failover numbers, the highest shard revision that is known to belong to this history. */
   private readonly spans = new Map<number, number>();
   private usedMs: number;
+  private unusedPages = 0;
   /** Identifies the poll loop that counts. */
   private loop = 0;
   private isStopped = false;
@@ -88,6 +79,7 @@ export class OrderedFeed {
   /** The selected versions after the position. Undefined if only the leader can tell. */
   pageAfter({ after, shardRevision, failoverNumber }: VersionPosition, selection: Selection): VersionPage | undefined {
     this.usedMs = this.parts.clock.nowMs();
+    this.unusedPages = 0;
     const { last } = this;
     const provenUpTo = failoverNumber === 0 ? last.shardRevision : (this.spans.get(failoverNumber) ?? -1);
     if (after > last.upTo || shardRevision > provenUpTo) return undefined;
@@ -126,21 +118,28 @@ export class OrderedFeed {
   private async poll(loop: number): Promise<void> {
     const { clock, requests, bucket } = this.parts;
     const counts = (): boolean => loop === this.loop && !this.isStopped;
-    for (let heardMs = clock.nowMs(); counts(); ) {
-      const query = { ...positionAfter(this.last), retainedUpTo: 0, isNewestOnly: false, withoutValues: false };
-      const page = await requests.ask(bucket, everything, { ...query, maxCount: pageLimits.maxCount }, pollMs);
+    let heardMs = clock.nowMs();
+    const hear = (page: VersionPage): void => {
       if (!counts()) return;
-      const nowMs = clock.nowMs();
-      if (page === undefined) {
-        if (nowMs - heardMs > pollMs + maxSilenceMs) this.stop();
-        else await pause(clock, retryMs);
-        continue;
-      }
-      heardMs = nowMs;
-      const lacksMarker = !page.isComplete && page.head.droppedUpTo > query.after;
-      if (page.isDiverged || lacksMarker || (this.waiting === 0 && nowMs - this.usedMs > keptMs)) this.stop();
+      heardMs = clock.nowMs();
+      const lacksMarker = !page.isComplete && page.head.droppedUpTo > this.last.upTo;
+      if (page.isDiverged || lacksMarker || this.isUnused(heardMs)) this.stop();
       else this.take(page);
+    };
+    while (counts()) {
+      const query = { ...positionAfter(this.last), retainedUpTo: 0, isNewestOnly: false, withoutValues: false };
+      const page = await requests.ask(bucket, everything, { ...query, maxCount: pageLimits.maxCount }, pollMs, hear);
+      if (page !== undefined) hear(page);
+      else if (!counts()) return;
+      else if (clock.nowMs() - heardMs > pollMs + maxSilenceMs) this.stop();
+      else await pause(clock, retryMs);
     }
+  }
+
+  /** Called for each page. */
+  private isUnused(nowMs: number): boolean {
+    if (this.waiting > 0) return false;
+    return nowMs - this.usedMs > keptMs || ++this.unusedPages > maxUnusedResponses;
   }
 
   private take(page: VersionPage): void {

@@ -3,10 +3,10 @@
  * otherwise from the leader.
  */
 import { type BucketId, emptyBytes, type ShardId } from '../../../base/index.js';
-import { noClaim, type VersionPage, type VersionQuery } from '../../../protocol/wire/index.js';
+import { noClaim, positionAfter, type VersionPage, type VersionQuery } from '../../../protocol/wire/index.js';
 import type { Selection } from '../prefix-index.js';
 import { backfillKind, type ReadAdmission } from '../read-admission.js';
-import { OrderedFeed, positionAfter } from './ordered-feed.js';
+import { OrderedFeed } from './ordered-feed.js';
 import { type OrderedBucket, VersionRequests, type VersionRequestsParts } from './version-requests.js';
 
 /** A query for all retained versions, from which others are derived. */
@@ -89,6 +89,10 @@ export class OrderedReads {
       this.feeds.set(bucket.id, feed);
     }
     return feed;
+  }
+
+  shardOf(bucket: OrderedBucket): ShardId {
+    return this.requests.shardOf(bucket);
   }
 
   onLeader(shardId: ShardId): void {

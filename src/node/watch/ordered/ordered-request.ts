@@ -17,18 +17,18 @@ import {
   type KeyVersion,
   lacksValue,
   markerWords,
+  positionAfter,
   type ResetReason,
   type VersionPage,
   type VersionQuery,
   type WatchedSequence,
   type WatchedVersions,
 } from '../../../protocol/wire/index.js';
-import type { ActiveWatchQuery } from '../cursor.js';
 import { minHoldMs } from '../hold-deadline.js';
 import { minReadMs } from '../read-admission.js';
 import type { WatchAnswer, WatchEvent } from '../response-format.js';
 import { decodePlace, encodePlace, hasIdentity, newestOf, revisionIn } from '../resume-token.js';
-import { positionAfter } from './ordered-feed.js';
+import type { ActiveWatchQuery } from '../watch-source.js';
 import { type OrderedReads, retainedVersions } from './ordered-reads.js';
 import type { OrderedBucket } from './version-requests.js';
 

@@ -40,23 +40,25 @@ export class VersionRequests {
 
   /**
    * Makes one attempt. With `waitMs` it is a long poll, and otherwise a linearizable read. Returns undefined if the leader
-   * is unknown, silent or busy.
+   * is unknown, silent or busy. `onPushed` gets the pages before the last (`ChangeRequests.ask`).
    */
   async ask(
     bucket: OrderedBucket,
     selection: Selection,
     versions: VersionQuery,
     waitMs = 0,
+    onPushed?: (page: VersionPage) => void,
   ): Promise<VersionPage | undefined> {
     const { leaders, questions } = this.parts;
     const shardId = this.shardOf(bucket);
     const node = leaders.of(shardId);
     if (node === undefined) return undefined;
-    const answer = await questions.ask(node, {
+    const request = {
       ...{ shards: [shardId], since: [], waitMs, isFresh: waitMs === 0, removals: false, isOver: false, versions },
       ...{ bucketId: bucket.id, prefix: storedKeyIn(bucket, selection.prefix), isExact: selection.isExact },
       ...(selection.filter && { filter: selection.filter.text }),
-    });
+    };
+    const answer = await questions.ask(node, request, onPushed && ((one) => one.versions && onPushed(one.versions)));
     if (answer?.versions) leaders.noteRight(shardId, node);
     else if (answer === undefined || answer.notLed.length > 0)
       leaders.noteWrong(shardId, node, (answer?.leaders[0] || undefined) as NodeId | undefined);

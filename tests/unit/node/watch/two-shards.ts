@@ -1,6 +1,5 @@
 /** The watches of one node over two shards in memory, whose changes and failures a test controls. */
 import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
-import type { WatchQuery } from '../../../../src/node/watch/cursor.js';
 import {
   type EventSink,
   type Pages,
@@ -8,6 +7,7 @@ import {
   type WatchEvent,
   Watches,
 } from '../../../../src/node/watch/index.js';
+import type { WatchQuery } from '../../../../src/node/watch/watch-source.js';
 import {
   type ChangesAnswer,
   type ChangesRequest,

@@ -1,0 +1,73 @@
+/**
+ * The client's side of pushed watches (`response-streams.ts`): whether NATS lets a node push, and the pages that have
+ * arrived ahead of their readers.
+ *
+ * Invariant: a page is handed out only shortly after it arrived. A reader that is slower asks a node again, which sends
+ * it the newest state instead of every step towards it.
+ */
+import type { Clock } from '../../base/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import { maxStreamCreditBytes, streamProbe } from '../../protocol/wire/index.js';
+
+/** A reader that takes longer than this to ask for the next page does not keep up. */
+export const maxPageAgeMs = 50;
+/** A new stream gets its share of this credit, because NATS disconnects a client for which too much is waiting. */
+const sharedCreditBytes = 4 * 1024 * 1024;
+/** After this many probes without both of their messages, NATS is taken to withhold them. */
+const maxFailedProbes = 8;
+
+export class PushedPages {
+  /** By the identity of the request that they answer, oldest first. */
+  private readonly pages = new Map<string, { readonly message: BusMessage; readonly arrivedMs: number }>();
+  /** A stream needs both: further responses carry its pages, and heartbeats reveal that its latest page was lost. */
+  private readonly passes = { responses: false, heartbeats: false };
+  private answeredProbes = 0;
+
+  constructor(private readonly clock: Clock) {}
+
+  get isEmpty(): boolean {
+    return this.pages.size === 0;
+  }
+
+  /** The value of `streamHeader` for a request, if it is to have one. `requests` is the number of open ones. */
+  offer(mayStream: boolean, requests: number): string | undefined {
+    if (!this.passes.responses || !this.passes.heartbeats)
+      return this.answeredProbes < maxFailedProbes ? streamProbe : undefined;
+    // A request without credit still learns which node leads the shards.
+    return String(mayStream ? Math.min(maxStreamCreditBytes, Math.floor(sharedCreditBytes / requests)) : 0);
+  }
+
+  noteAnsweredProbe(): void {
+    this.answeredProbes++;
+  }
+
+  notePassed(kind: keyof PushedPages['passes']): void {
+    this.passes[kind] = true;
+  }
+
+  /** Called after a reconnect, which may have brought other permissions. */
+  probeAgain(): void {
+    this.passes.responses = false;
+    this.passes.heartbeats = false;
+    this.answeredProbes = 0;
+  }
+
+  add(identity: string, message: BusMessage): void {
+    this.pages.delete(identity);
+    this.pages.set(identity, { message, arrivedMs: this.clock.nowMs() });
+  }
+
+  /** The page stays, for other readers of the same keys. */
+  find(identity: string): BusMessage | undefined {
+    const page = this.pages.get(identity);
+    return page !== undefined && this.clock.nowMs() - page.arrivedMs <= maxPageAgeMs ? page.message : undefined;
+  }
+
+  dropOld(): void {
+    const oldMs = this.clock.nowMs() - maxPageAgeMs;
+    for (const [identity, { arrivedMs }] of this.pages) {
+      if (arrivedMs >= oldMs) return;
+      this.pages.delete(identity);
+    }
+  }
+}

@@ -1,0 +1,72 @@
+/** The interface between the part of a watch that is the same for every bucket, and the part that depends on its kind. */
+import type { NodeId } from '../../base/index.js';
+import type { MapBucket, ResetReason, WatchedVersions } from '../../protocol/wire/index.js';
+import type { Selection } from './prefix-index.js';
+import type { ReadAdmission } from './read-admission.js';
+import type { EventSink, Pages, WatchAnswer } from './response-format.js';
+import type { Identity } from './resume-token.js';
+import type { Waiter } from './watcher-groups.js';
+
+export type WatchQuery<Message = unknown> = {
+  readonly bucket: MapBucket;
+  readonly selection: Selection;
+  /** The resume token of the last response. Without one, the watch starts with the existing keys. */
+  readonly since: string | undefined;
+  readonly timeoutMs: number;
+  /** The response reports `isCaughtUp` only once it includes everything that was committed before the request. */
+  readonly isFresh: boolean;
+  /** Without `since`: the watcher wants no existing keys, only later changes. */
+  readonly isFromNow?: boolean | undefined;
+  /** For an ordered bucket: see `versionsHeader`. */
+  readonly versions?: WatchedVersions | undefined;
+  /**
+   * The watcher may hold the last copy of the data. Until its token is validated against every shard, it gets no
+   * response other than NO_LEADER.
+   */
+  readonly isStrict?: boolean | undefined;
+  /** The watcher retries on its own, so even a request without a token may be ended before its timeout. */
+  readonly hasBeat?: boolean | undefined;
+  /** The watcher is another site that also writes the bucket. It receives the encoded CRDT objects. */
+  readonly isForSite?: boolean;
+  /** With `isForSite`: a token up to which every node of the other site has all changes. */
+  readonly settled?: string | undefined;
+  readonly pages: Pages<Message>;
+};
+
+/** A request whose token has been compared with the identities of the cluster and the bucket. */
+export type CheckedWatchQuery<Bucket extends MapBucket = MapBucket> = WatchQuery & {
+  readonly bucket: Bucket;
+  /** Why `since` does not belong to this bucket (`IdentityCheck`); undefined if there is no sign of that. */
+  readonly foreign?: ResetReason | undefined;
+};
+
+/** What a source needs to build one page. */
+export type PageInProgress = { readonly events: EventSink; readonly turns: ReadAdmission };
+
+/** A watch request while its response is being built. */
+export type ActiveWatchQuery = Omit<CheckedWatchQuery, 'pages'> &
+  PageInProgress & {
+    /** The identity for the response's token. Without one, the token has the format of release 0.2. */
+    readonly identity?: Identity | undefined;
+  };
+
+/** A finished page. Its events are in the `EventSink`. */
+export type SourcePage = {
+  readonly answer: WatchAnswer;
+  /** Serves the next page to watchers that were pushed this one. Called only if the page is caught up. */
+  follow(waiters: Waiter[]): void;
+  /** The node that leads all watched shards, if there is one. */
+  leader(): NodeId | undefined;
+};
+
+/** Serves the watches of one kind of bucket. It has `PageServer` send what it finds. */
+export type WatchSource<Bucket extends MapBucket = MapBucket> = {
+  /** The number of requests that wait for a change. */
+  readonly waiting: number;
+  /** Never throws: the waiter gets the outcome. */
+  ask(query: CheckedWatchQuery<Bucket>, waiter: Waiter): void;
+  /** Called when the cluster map has changed. */
+  onMap(): void;
+  /** Responds to all waiting requests. */
+  stop(): void;
+};

@@ -1,0 +1,36 @@
+/** What watches need to know of the cluster map. */
+import { type BucketId, RingraftError, type ShardId } from '../../base/index.js';
+import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
+import type { ShardAt } from './bucket-watch.js';
+import type { LeaderLocations } from './leaders.js';
+
+/** The placement of shards on the ring. */
+export type Layout = {
+  readonly shardAt: ShardAt;
+  /** The shards of user keys, in ring order. */
+  readonly shards: readonly ShardId[];
+};
+
+/** A live view of the cluster map. */
+export type WatchedMap = LeaderLocations & {
+  readonly level: number;
+  /** If absent, resume tokens do not identify their cluster, bucket and history. */
+  readonly current?: ClusterMap;
+  /** A snapshot of the current shards. A later split does not change the returned object. */
+  readonly layout: Layout;
+  /** The shards before any split. */
+  readonly founding: Layout;
+  isRemoved(bucket: Pick<MapBucket, 'id'>): boolean;
+  /** Whether the bucket mirrors a bucket of another cluster. */
+  follows(bucket: Pick<MapBucket, 'id'>): boolean;
+};
+
+/**
+ * A bucket that a restore has replaced is not reported as missing. Its watchers retry, and get a reset from the new
+ * bucket.
+ */
+export function errorOfRemoved({ current }: WatchedMap, id: BucketId, name?: string): RingraftError {
+  const successor = current?.buckets.find(({ replaces }) => replaces?.includes(id));
+  if (successor !== undefined) return new RingraftError('BUSY', `bucket ${successor.name} was replaced: ask again`);
+  return new RingraftError('NOT_FOUND', `${name === undefined ? 'the bucket' : `bucket ${name}`} was removed`);
+}

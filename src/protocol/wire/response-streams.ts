@@ -1,0 +1,63 @@
+/**
+ * A long poll that is answered several times: a stream. The request grants a credit in bytes. The responder sends each
+ * response as if the requester had asked again from the previous one, until the credit or the timeout is used up. The next
+ * request grants new credit, so a slow requester is sent no more than one credit.
+ *
+ * A responder that does not know the header sends one response without it, which ends the stream.
+ */
+
+/** On a request: the credit in bytes, or `streamProbe`. On a response: a `StreamMark`, or `streamProbe`. */
+export const streamHeader = 'Ringraft-Stream';
+/**
+ * Asks for one response, followed by an empty message with this header value to the reply subject and to `beat`. NATS may
+ * pass only one response to a request, and the requester learns from these messages that it does not.
+ */
+export const streamProbe = 'probe';
+/** On the last response of a watch's stream or probe: the node that leads all watched shards, and has their changes first. */
+export const leaderHeader = 'Ringraft-Leader';
+
+export const maxStreamCreditBytes = 256 * 1024;
+/** Each response is charged this much beyond its payload, for its subject and headers and for the cost of a message. */
+const messageBytes = 256;
+
+export type StreamMark = {
+  /** The response's position in its stream, from 1. A gap means that a response was lost. */
+  readonly number: number;
+  readonly hasMore: boolean;
+  /** The responder. */
+  readonly node: string;
+};
+
+type Headers = Readonly<Record<string, string>> | undefined;
+
+/** The credit that a request grants. Undefined if it does not ask for a stream. */
+export function streamCreditIn(headers: Headers): number | undefined {
+  const text = headers?.[streamHeader];
+  return text !== undefined && /^\d+$/.test(text) ? Math.min(Number(text), maxStreamCreditBytes) : undefined;
+}
+
+export function streamMarkIn(headers: Headers): StreamMark | undefined {
+  const [number, state, node] = headers?.[streamHeader]?.split(' ') ?? [];
+  return node === undefined ? undefined : { number: Number(number), hasMore: state === 'more', node };
+}
+
+/** The responder's side of one stream. It returns the values of `streamHeader`. */
+export class StreamSender {
+  /** The number of responses so far that were not the last. */
+  sent = 0;
+
+  constructor(
+    private creditBytes: number,
+    private readonly node: string,
+  ) {}
+
+  /** For a response that is not the last. Undefined if the credit does not cover it, so that it must be the last. */
+  next(payloadBytes: number): string | undefined {
+    this.creditBytes -= payloadBytes + messageBytes;
+    return this.creditBytes < 0 ? undefined : `${++this.sent} more ${this.node}`;
+  }
+
+  last(): string {
+    return `${this.sent + 1} last ${this.node}`;
+  }
+}

@@ -101,6 +101,8 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'expiry-without-revision': dense('delay', '--watched'),
   'ring-kept-over-snapshot': dense('partition,loss', '--watched'),
   'gap-taken-for-nothing': dense('power-loss-all', '--leaderless --watched'),
+  'stream-gap-ignored': dense('loss', '--watched'),
+  'lost-last-page-unnoticed': calls('application', 'episodes', ['watch']),
 
   'decide-after-abort': dense('transfer', '--transactions'),
   'read-past-a-lock': dense('transfer', '--transactions'),

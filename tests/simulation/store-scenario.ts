@@ -21,6 +21,8 @@ class ObservedBus extends ClientBus {
   readonly sent: string[] = [];
   /** While set, no response arrives. */
   isDeaf = false;
+  /** Decides which of the arriving messages are delivered. */
+  passes: (message: BusMessage) => boolean = () => true;
   /** Messages whose payload has this text are lost. */
   lostText: string | undefined;
 
@@ -30,7 +32,10 @@ class ObservedBus extends ClientBus {
   }
 
   override subscribe(...[lane, subject, handler, options]: Parameters<ClientBus['subscribe']>) {
-    return super.subscribe(lane, subject, (message: BusMessage) => void (this.isDeaf || handler(message)), options);
+    const receive = (message: BusMessage): void => {
+      if (!this.isDeaf && this.passes(message)) handler(message);
+    };
+    return super.subscribe(lane, subject, receive, options);
   }
 }
 

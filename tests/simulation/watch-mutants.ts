@@ -1,8 +1,10 @@
 /** Mutants of watches, some modelled on bugs of other systems; see `mutants.ts`. */
 
+import { Cohort } from '../../src/client/api/cohort.js';
 import { WatchedReplicas } from '../../src/node/leaderless/watching/watched-replicas.js';
 import { Backfill } from '../../src/node/watch/backfill.js';
 import { Cursor } from '../../src/node/watch/cursor.js';
+import { StreamReceiver } from '../../src/protocol/wire/index.js';
 import { KeyWriter } from '../../src/storage/state-machine/commands/key-writer.js';
 import { type Change, ChangeRing, StateMachine } from '../../src/storage/state-machine/index.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
@@ -62,6 +64,23 @@ function gapTakenForNothing(): void {
   };
 }
 
+/** A pushed response is used although the one before it was lost. */
+function streamGapIgnored(): void {
+  const { accept } = StreamReceiver.prototype;
+  StreamReceiver.prototype.accept = function (this: StreamReceiver, mark) {
+    accept.call(this, mark);
+    return true;
+  };
+}
+
+/** A client does not compare the pages that it has received with the heartbeat's count. */
+function lostLastPageUnnoticed(): void {
+  const { hear } = Cohort.prototype;
+  Cohort.prototype.hear = function (this: Cohort<never>, node, waiting) {
+    hear.call(this, node, waiting);
+  };
+}
+
 export const watchMutants = {
   'progress-before-events': progressBeforeEvents,
   'deletion-at-the-edge': deletionAtTheEdge,
@@ -69,4 +88,6 @@ export const watchMutants = {
   'expiry-without-revision': expiryWithoutRevision,
   'ring-kept-over-snapshot': ringKeptOverSnapshot,
   'gap-taken-for-nothing': gapTakenForNothing,
+  'stream-gap-ignored': streamGapIgnored,
+  'lost-last-page-unnoticed': lostLastPageUnnoticed,
 } as const;

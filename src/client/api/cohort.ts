@@ -6,13 +6,13 @@
  * Time is counted in calls of `look`, not by the clock. So a client that was paused does not mistake the pause for
  * silence: it processes the heartbeats that have arrived between two calls.
  */
+import type { StreamReceiver } from '../../protocol/wire/index.js';
 
 /** At one `look` every 200 ms, this is about 2.5 heartbeat intervals. */
 const maxSilentLooks = 6;
 const joiningLooks = 1;
 
-/** The pages that a member has been pushed, and the node that has sent them. */
-export type CohortMember = { pushed: number; pusher: string | undefined };
+export type CohortMember = { readonly stream: StreamReceiver };
 
 type Report = { readonly waiting: number; looks: number };
 
@@ -37,7 +37,7 @@ export class Cohort<Member extends CohortMember> {
     this.reports.set(node, { waiting, looks: 0 });
     if (pushed === 0) return;
     let received = 0;
-    for (const member of this.members) if (member.pusher === node) received += member.pushed;
+    for (const { stream } of this.members) if (stream.first?.node === node) received += stream.pushed;
     this.hasLostPage ||= received < pushed;
   }
 

@@ -15,7 +15,7 @@
 import { append, type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { streamIn } from '../../protocol/transport/index.js';
-import { cancelIdHeader, streamHeader, streamMarkIn, streamProbe } from '../../protocol/wire/index.js';
+import { cancelIdHeader, StreamReceiver, streamHeader, streamMarkIn, streamProbe } from '../../protocol/wire/index.js';
 import { cancelIdOf, sendCancellation } from './cancellation.js';
 import { Cohort } from './cohort.js';
 import { LiveNodes, type LiveNodesParts } from './live-nodes.js';
@@ -249,8 +249,8 @@ export class LongPolls {
       const number = ++this.lastNumber;
       const endsMs = nowMs + timeoutMs + graceMs;
       const offer = this.offerFor(request);
-      const stream = { isProbe: offer === streamProbe, pushed: 0, pusher: undefined };
-      const attempt: Attempt = { request, number, subject, node, cohort, sentMs: nowMs, endsMs, ...stream };
+      const [isProbe, stream] = [offer === streamProbe, new StreamReceiver()];
+      const attempt: Attempt = { request, number, subject, node, cohort, sentMs: nowMs, endsMs, isProbe, stream };
       request.attempt = attempt;
       request.openAttempts++;
       this.attempts.set(number, attempt);
@@ -294,11 +294,8 @@ export class LongPolls {
     if (message.headers === undefined && streamIn(message.payload) !== undefined) return;
     const { request, subject, node, sentMs } = attempt;
     const mark = streamMarkIn(message.headers);
-    const isNext = mark === undefined || mark.number === attempt.pushed + 1;
-    if (mark?.hasMore === true) {
-      attempt.pushed = mark.number;
-      attempt.pusher = mark.node;
-    } else this.forget(attempt);
+    const isNext = attempt.stream.accept(mark);
+    if (mark?.hasMore !== true) this.forget(attempt);
     if (attempt.isProbe && mark !== undefined) this.pushed.noteAnsweredProbe();
     if (!this.hasHeard && !message.noResponders) this.isDeaf ||= this.clock.nowMs() - sentMs >= minSpokenMs;
     if (request.isSettled) return;

@@ -153,7 +153,7 @@ class KvService implements Service {
     this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits, this.responder.queued);
     this.watchAdmission = new WatchAdmission(this.clock, options.waitingLimits ?? waitingLimits, this.responder.queued);
     const { responder, cancellations, onSettled } = this;
-    this.longRequests = { nodeId, responder, cancellations, onSettled, longPolls: this.watchAdmission.longPolls };
+    this.longRequests = { bus, nodeId, responder, cancellations, onSettled, longPolls: this.watchAdmission.longPolls };
     this.leaderless = new LeaderlessSubjects(options.map);
     this.keepsCallOrder = () => options.map !== undefined && supports(levelOf(options.map()), 'callOrder');
     this.watches = options.watches;

@@ -1,6 +1,6 @@
 /** The responses to a watch request that has asked for a stream (`response-streams.ts`). */
 import { emptyBytes, type NodeId } from '../../base/index.js';
-import type { BusMessage } from '../../protocol/transport/index.js';
+import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import { leaderHeader, StreamSender, streamCreditIn, streamHeader, streamProbe } from '../../protocol/wire/index.js';
 import type { Admission } from './admission.js';
 import { badRequest, quoted } from './fields.js';
@@ -31,6 +31,7 @@ export function streamOfferIn(headers: BusMessage['headers']): StreamOffer | und
 }
 
 export type WatchStreamParts = {
+  readonly bus: Pick<Bus, 'newInbox'>;
   readonly nodeId: NodeId;
   readonly responder: Pick<Responder, 'sendsAtOnce' | 'sendSmall'>;
   readonly longPolls: Pick<Admission, 'load' | 'takeOver'>;
@@ -45,7 +46,11 @@ export class WatchStream {
     private readonly offer: StreamOffer,
   ) {
     const shareBytes = sharedCreditBytes / Math.max(1, parts.longPolls.load);
-    this.sender = new StreamSender(offer === streamProbe ? 0 : Math.min(offer, shareBytes), parts.nodeId);
+    this.sender = new StreamSender(
+      offer === streamProbe ? 0 : Math.min(offer, shareBytes),
+      parts.nodeId,
+      parts.bus.newInbox(),
+    );
   }
 
   get pushed(): number {

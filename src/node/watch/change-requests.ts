@@ -12,6 +12,7 @@ import {
   managerSubject,
   maxStreamCreditBytes,
   type ResetReason,
+  StreamReceiver,
   streamHeader,
   streamMarkIn,
   withWholeBuckets,
@@ -107,13 +108,13 @@ export class ChangeRequests {
     const { bus, clock } = this.parts;
     const token = `s${++this.lastStream}`;
     return new Promise((resolve, reject) => {
-      let received = 0;
+      const receiver = new StreamReceiver();
       const receive = (message: BusMessage | undefined): void => {
         // A JetStream stream that captures the request acknowledges it.
         if (message !== undefined && streamIn(message.payload) !== undefined) return;
         const mark = streamMarkIn(message?.headers);
         const answer = message === undefined || message.noResponders ? undefined : decodedOrNone(message.payload);
-        const isNext = mark === undefined || mark.number === ++received;
+        const isNext = receiver.accept(mark);
         if (answer !== undefined && isNext && mark?.hasMore === true) {
           onPushed(answer);
           return;

@@ -26,6 +26,8 @@ export type StreamMark = {
   readonly hasMore: boolean;
   /** The responder. */
   readonly node: string;
+  /** Differs between the streams of a request that was delivered twice. They divide the changes into different responses. */
+  readonly id: string;
 };
 
 type Headers = Readonly<Record<string, string>> | undefined;
@@ -37,27 +39,52 @@ export function streamCreditIn(headers: Headers): number | undefined {
 }
 
 export function streamMarkIn(headers: Headers): StreamMark | undefined {
-  const [number, state, node] = headers?.[streamHeader]?.split(' ') ?? [];
-  return node === undefined ? undefined : { number: Number(number), hasMore: state === 'more', node };
+  const [number, state, node = '', id] = headers?.[streamHeader]?.split(' ') ?? [];
+  return id === undefined ? undefined : { number: Number(number), hasMore: state === 'more', node, id };
 }
 
 /** The responder's side of one stream. It returns the values of `streamHeader`. */
 export class StreamSender {
   /** The number of responses so far that were not the last. */
   sent = 0;
+  private readonly name: string;
 
+  /** The last token of `inbox`, which is random, becomes the stream's id. */
   constructor(
     private creditBytes: number,
-    private readonly node: string,
-  ) {}
+    node: string,
+    inbox: string,
+  ) {
+    this.name = `${node} ${inbox.slice(inbox.lastIndexOf('.') + 1)}`;
+  }
 
   /** For a response that is not the last. Undefined if the credit does not cover it, so that it must be the last. */
   next(payloadBytes: number): string | undefined {
     this.creditBytes -= payloadBytes + messageBytes;
-    return this.creditBytes < 0 ? undefined : `${++this.sent} more ${this.node}`;
+    return this.creditBytes < 0 ? undefined : `${++this.sent} more ${this.name}`;
   }
 
   last(): string {
-    return `${this.sent + 1} last ${this.node}`;
+    return `${this.sent + 1} last ${this.name}`;
+  }
+}
+
+/** The requester's side of one stream. */
+export class StreamReceiver {
+  /** The highest number of a response that was not the last. */
+  pushed = 0;
+  /** The first such response. */
+  first: StreamMark | undefined;
+  private hasGap = false;
+
+  /** Whether the response, and every one before it, continues its predecessor. `mark` is undefined if it has none. */
+  accept(mark: StreamMark | undefined): boolean {
+    const isOfStream = this.first === undefined || this.first.id === mark?.id;
+    this.hasGap ||= !isOfStream || (mark?.number ?? 1) !== this.pushed + 1;
+    if (isOfStream && mark?.hasMore === true) {
+      this.first ??= mark;
+      this.pushed = Math.max(this.pushed, mark.number);
+    }
+    return !this.hasGap;
   }
 }

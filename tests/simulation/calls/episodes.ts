@@ -311,6 +311,31 @@ async function unseenGrant({ context, bus }: Stage, sdk: StoreProgram): Promise<
   await lease.release();
 }
 
+/** The latest page that a node has pushed is lost, so that no later one shows the gap. */
+async function lostPage({ context, bus, run }: Stage, sdk: StoreProgram): Promise<void> {
+  const target = newTarget(context);
+  const earlier = Array.from({ length: context.world.between(3, 6) }, () => putOf(context, target, patient));
+  const last = putOf(context, target, patient);
+  let copies = 0;
+  let hasLast = false;
+  bus.responseGate = (payload, forward) => {
+    if (!payload.includes(last.put.value) || copies++ > 0) forward();
+  };
+  const untilLast = async (): Promise<void> => {
+    for await (const event of sdk.bucket('sharded').watch({ key: target.key })) {
+      hasLast = event.type === 'put' && Buffer.from(event.value).includes(last.put.value);
+      if (hasLast) break;
+    }
+  };
+  context.spawn('a watch', untilLast());
+  for (const call of [...earlier, last]) {
+    await context.world.sleep(20);
+    await run(call);
+  }
+  await context.until('watch', 12_000, () => (hasLast ? undefined : 'a watch has not noticed its lost page'));
+  bus.responseGate = openGate;
+}
+
 /** No heartbeats reach the client, as between NATS accounts. A watch loses one response, and then a replica all. */
 async function lostPoll({ context, bus, run }: Stage, sdk: StoreProgram): Promise<void> {
   const { world } = context;
@@ -379,5 +404,6 @@ export async function episodes(stage: Stage): Promise<void> {
   await refusedRepeat(stage);
   await copiesAtOneNode(stage);
   await unseenGrant(stage, sdk);
+  await lostPage(stage, sdk);
   await lostPoll(stage, sdk);
 }

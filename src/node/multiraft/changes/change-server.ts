@@ -168,7 +168,7 @@ export class ChangeServer {
       return;
     }
     this.counters.changeQuestions++;
-    const sender = new StreamSender(creditBytes, options.nodeId);
+    const sender = new StreamSender(creditBytes, options.nodeId, bus.newInbox());
     const serve = (next: ChangesRequest, done: Done): void => this.serve(next, done);
     streamChanges({ clock, sender, serve, publish }, { ...request, waitMs: Math.min(request.waitMs, maxWaitMs) });
   }

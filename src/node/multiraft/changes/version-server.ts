@@ -36,7 +36,7 @@ const maxWaitingRequests = 65_536;
 const maxWaitMs = 10_000;
 const maxPageBytes = 256 * 1024;
 /** A bound for the size of a response without its versions, headers included. */
-const pageOverheadBytes = 384;
+const pageOverheadBytes = 512;
 /** A read that has not started by then would reach its sender too late. */
 const readTimeoutMs = 500;
 const sweepEveryMs = 1000;

@@ -19,6 +19,7 @@ import {
 } from '../../protocol/wire/index.js';
 import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
 import { descriptionWork } from './description.js';
+import { EncodedEvents } from './encoded-events.js';
 import type { Serving, WaitingRequest, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { timeoutOf } from './options.js';
@@ -150,14 +151,28 @@ function pagesOf(form: Form, maxBytes: number, hasLineage: boolean, maxTokenLeng
   const name = `${form} ${maxBytes} ${hasLineage} ${maxTokenLength}`;
   let pages = allPages.get(name);
   if (pages === undefined) {
+    const encoded = new EncodedEvents((event) => encodeEvent(form, event));
     pages = {
-      begin: () => new EventPage(form, maxBytes),
+      begin: () => new EventPage(form, maxBytes, encoded),
       hasLineage,
       ...(maxTokenLength !== undefined && { maxTokenLength }),
     };
     allPages.set(name, pages);
   }
   return pages;
+}
+
+function encodeEvent(
+  form: Form,
+  { op, key, value, revision, expiresAtMs, siblings, isLeased, version }: WatchEvent,
+): Buffer {
+  const lifetime = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }), ...version };
+  if (form === 'protobuf') {
+    return encodePublicAnswer('KvWatchAnswer', { events: [{ op, key, value, revision, ...lifetime, siblings }] });
+  }
+  const shown = value === undefined ? {} : bytesField('value', value);
+  const facts = revision === 0 ? { siblings: siblings && shownList(siblings) } : { revision };
+  return Buffer.from(`${JSON.stringify({ op, ...bytesField('key', key), ...shown, ...facts, ...lifetime })},`);
 }
 
 /** Collects events until the message is full. */
@@ -168,6 +183,7 @@ class EventPage implements EventSink<Answer> {
   constructor(
     private readonly form: Form,
     private readonly maxBytes: number,
+    private readonly encoded: EncodedEvents,
   ) {}
 
   get count(): number {
@@ -180,26 +196,16 @@ class EventPage implements EventSink<Answer> {
   }
 
   add(event: WatchEvent): boolean {
-    let piece = this.encode(event);
+    let piece = this.encoded.of(event);
     if (this.bytes + piece.length > this.maxBytes) {
       if (this.count > 0) return false;
       // The event does not fit even alone, so it is sent without its value. The watcher can get the key.
       const { value: _, siblings: __, ...rest } = event;
-      piece = this.encode(rest);
+      piece = encodeEvent(this.form, rest);
     }
     this.pieces.push(piece);
     this.bytes += piece.length;
     return true;
-  }
-
-  private encode({ op, key, value, revision, expiresAtMs, siblings, isLeased, version }: WatchEvent): Buffer {
-    const lifetime = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }), ...version };
-    if (this.form === 'protobuf') {
-      return encodePublicAnswer('KvWatchAnswer', { events: [{ op, key, value, revision, ...lifetime, siblings }] });
-    }
-    const shown = value === undefined ? {} : bytesField('value', value);
-    const facts = revision === 0 ? { siblings: siblings && shownList(siblings) } : { revision };
-    return Buffer.from(`${JSON.stringify({ op, ...bytesField('key', key), ...shown, ...facts, ...lifetime })},`);
   }
 
   finish(answer: WatchAnswer): Answer {

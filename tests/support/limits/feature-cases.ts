@@ -78,6 +78,10 @@ export const featureCases: LimitCases = {
       p.t.match(updates, { events: { length: 0 }, caughtUp: true }, 'a watch of updates needs no backfill');
     },
   },
+  "credit of a watch's stream": {
+    file: 'tests/simulation/pushed-watches.test.ts',
+    title: 'a watcher that reads nothing is sent its credit',
+  },
   'work for one page of a watch': {
     file: 'tests/unit/node/watch/limits.test.ts',
     title: 'catching up through keys that have not changed takes pages of bounded work',

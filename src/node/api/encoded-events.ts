@@ -12,7 +12,7 @@ const entryBytes = 200;
 /** A longer event would displace many others. */
 const maxEventBytes = 16 * 1024;
 
-type Encoded = Pick<WatchEvent, 'op' | 'revision' | 'value'> & { readonly piece: Buffer };
+type Encoded = Pick<WatchEvent, 'op' | 'revision'> & { readonly value: Buffer | undefined; readonly piece: Buffer };
 
 export class EncodedEvents {
   /** Weak, because a key may be a view of a much larger message. */

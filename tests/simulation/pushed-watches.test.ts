@@ -7,7 +7,7 @@ import { pause, systemClock } from '../../src/base/index.js';
 import { maxReferringWatches } from '../../src/node/api/watch-stream.js';
 import { maxUnusedResponses } from '../../src/node/watch/feed-lifetime.js';
 import type { BusMessage } from '../../src/protocol/transport/index.js';
-import { leaderHeader, streamHeader, streamMarkIn } from '../../src/protocol/wire/index.js';
+import { cancelHeader, leaderHeader, streamHeader, streamMarkIn } from '../../src/protocol/wire/index.js';
 import type { ClusterScenario } from './cluster-scenario.js';
 import { Life } from './life.js';
 import { bucketKinds, logins, storeScenario } from './store-scenario.js';
@@ -24,7 +24,7 @@ const waitingAt = (s: ClusterScenario, node: string) => s.node(node).services?.r
 async function startWatch(s: ClusterScenario, { store }: Program, name: string, handle = async () => {}) {
   const seen = { keys: [] as string[], values: [] as string[], isCaughtUp: false };
   const watch = store.bucket(name).watch({ prefix });
-  void (async () => {
+  const ended = (async () => {
     for await (const event of watch) {
       seen.isCaughtUp ||= event.type === 'caughtUp';
       if (event.type !== 'put') continue;
@@ -32,10 +32,10 @@ async function startWatch(s: ClusterScenario, { store }: Program, name: string, 
       seen.values.push(String(event.value));
       await handle();
     }
-  })().catch(() => {});
+  })().catch((error: unknown) => error);
   await s.until(() => seen.isCaughtUp, 5000, 'the watch catches up');
   await s.run(20);
-  return Object.assign(seen, { end: () => watch.return() });
+  return Object.assign(seen, { ended, end: () => watch.return() });
 }
 
 async function putEach(s: ClusterScenario, { store }: Program, name: string, keys: readonly string[]): Promise<void> {
@@ -194,6 +194,30 @@ test.serial(
   }),
 );
 
+test.serial(
+  'a client whose cancellations do not arrive stops opening streams',
+  storeScenario({}, async (t, s, program) => {
+    s.cluster.network.watch = ({ message }) => message.headers?.[cancelHeader] === undefined;
+    let events = 0;
+    const { keys } = await startWatch(s, program, 'sharded', () => pause(systemClock, ++events % 20 === 0 ? 80 : 0));
+    await putEach(s, program, 'sharded', keysOf(150));
+    const held = waitingAt(s, 'n1');
+    await putEach(s, program, 'sharded', keysOf(150, 150));
+    await s.until(() => keys.length === 300, 1000, 'the watcher has every key');
+    t.true(waitingAt(s, 'n1') <= held + 1, `${waitingAt(s, 'n1')} requests after ${held}`);
+  }),
+);
+
+test.serial(
+  'the error that ends a stream is that of the node',
+  storeScenario({}, async (t, s, program) => {
+    const { ended } = await startWatch(s, program, 'sharded');
+    await putEach(s, program, 'sharded', keysOf(3));
+    await s.ask({ op: 'removeBucket', name: 'sharded' });
+    t.like(await s.wait(ended), { code: 'NOT_FOUND', message: 'bucket sharded was removed' });
+  }),
+);
+
 const threeNodes = { founders: 3, replication: 3 };
 
 function rolesIn(s: ClusterScenario) {
@@ -264,6 +288,19 @@ for (const name of ['sharded', 'ordered']) {
       await s.until(() => keys.length === 4, 3000, 'another node delivers the change');
       t.deepEqual(keys, keysOf(4));
       s.mend();
+    }),
+  );
+
+  test.serial(
+    `a leader that stops does not refer its watcher to itself: ${name}`,
+    storeScenario(threeNodes, async (t, s, program) => {
+      const { leader } = rolesIn(s);
+      const { keys } = await startWatch(s, program, name);
+      await putEach(s, program, name, keysOf(3));
+      await s.wait(s.node(leader).stop());
+      await putEach(s, program, name, keysOf(1, 3));
+      await s.until(() => keys.length === 4, 300, 'another node delivers the change');
+      t.deepEqual(keys, keysOf(4));
     }),
   );
 }

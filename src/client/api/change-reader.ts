@@ -1,6 +1,6 @@
 /**
- * Reads the changes of watched keys page by page, from a resume token. A request is sent only when the next page is
- * wanted, so a slow reader gets the newest state and nothing is buffered.
+ * Reads the changes of watched keys page by page, from a resume token. A reader that keeps up is pushed its pages
+ * (`pushed-pages.ts`). A slow one asks for each page when it wants it, and so gets the newest state.
  *
  * Invariants:
  * 1. `since` is the token of the last page that was returned. A failed request is retried with it.

@@ -46,9 +46,13 @@ export class LiveNodes {
     return this.nodes.length === 0 ? undefined : this.nodes[randomBetween(random, 0, this.nodes.length - 1)];
   }
 
-  /** Whether a request may be addressed to a node that another node has named, which this client may not reach. */
-  get followsReferrals(): boolean {
-    return !this.isRefused && this.parts.clock.nowMs() >= this.doubtUntilMs;
+  /**
+   * Whether a request may be addressed to a node that another node has named. This client may have no route to it, which
+   * shows only when a request is lost. From then on, the discovery decides.
+   */
+  mayFollowReferral(node: string): boolean {
+    const isReached = this.nodes.length === 0 || this.nodes.includes(node);
+    return isReached && !this.isRefused && this.parts.clock.nowMs() >= this.doubtUntilMs;
   }
 
   /** The nodes that respond now, starting at a random one. Empty if NATS does not let this user address a node. */

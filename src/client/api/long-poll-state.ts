@@ -59,6 +59,8 @@ export type Request = {
   /** The number of attempts that a node may still hold. */
   openAttempts: number;
   isSettled: boolean;
+  /** When its open attempts were cancelled. */
+  cancelledMs?: number;
   /** The latest attempt. */
   attempt: Attempt | undefined;
   /** For a request that a stream has left open: since when it has had no caller. */
@@ -68,7 +70,8 @@ export type Request = {
 export type Attempt = CohortMember & {
   /** A stream passes from the request that one page settles to the request for the next page. */
   request: Request;
-  readonly isProbe: boolean;
+  /** It was sent with `streamProbe`. */
+  readonly testsStreams: boolean;
   readonly number: number;
   readonly subject: string;
   /** The node that the attempt is addressed to, if any. */

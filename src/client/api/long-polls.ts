@@ -15,7 +15,14 @@
 import { append, type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { streamIn } from '../../protocol/transport/index.js';
-import { cancelIdHeader, StreamReceiver, streamHeader, streamMarkIn, streamProbe } from '../../protocol/wire/index.js';
+import {
+  cancelIdHeader,
+  errorHeaders,
+  StreamReceiver,
+  streamHeader,
+  streamMarkIn,
+  streamProbe,
+} from '../../protocol/wire/index.js';
 import { cancelIdOf, sendCancellation } from './cancellation.js';
 import { Cohort } from './cohort.js';
 import { LiveNodes, type LiveNodesParts } from './live-nodes.js';
@@ -161,7 +168,7 @@ export class LongPolls {
   /** Settles the request with a page that is not the stream's last, and opens the request for the next page. */
   private takePushed(attempt: Attempt, message: BusMessage): void {
     const { request } = attempt;
-    const { apiCall, options, cancelId, callers } = request;
+    const { apiCall, options } = request;
     let page: unknown;
     try {
       page = apiCall.read(copyOf(message));
@@ -173,23 +180,26 @@ export class LongPolls {
     const { identity } = options;
     if (next !== undefined && identity !== undefined && next.identity !== identity) {
       this.pushed.add(identity, message);
-      // Equal watchers that have come to the same token go on with one stream.
-      if (
-        request.attempt === attempt &&
-        request.openAttempts === 1 &&
-        !request.isLost &&
-        !this.shared.has(next.identity)
-      ) {
-        const following = newRequest(next, { identity: next.identity, keepsUp: true }, cancelId);
-        following.attempt = attempt;
-        following.openAttempts = request.openAttempts--;
-        following.unclaimedMs = callers.size > 0 ? this.clock.nowMs() : request.unclaimedMs;
-        attempt.request = following;
-        this.requests.add(following);
-        this.shared.set(next.identity, following);
-      }
+      this.continueStream(attempt, next);
     }
     this.succeed(request, message, page);
+  }
+
+  /** Moves the attempt to the request for the next page. If it stays, it is cancelled with its request. */
+  private continueStream(attempt: Attempt, next: LongPollCall<unknown> & { readonly identity: string }): void {
+    const { request } = attempt;
+    const { identity } = next;
+    const isSoleAttempt = request.attempt === attempt && request.openAttempts === 1 && !request.isLost;
+    // Equal watchers that have come to the same token go on with one stream.
+    if (!isSoleAttempt || this.shared.has(identity)) return;
+    const following = newRequest(next, { identity, keepsUp: true }, request.cancelId);
+    following.attempt = attempt;
+    following.openAttempts = 1;
+    following.unclaimedMs = request.callers.size > 0 ? this.clock.nowMs() : request.unclaimedMs;
+    request.openAttempts = 0;
+    attempt.request = following;
+    this.requests.add(following);
+    this.shared.set(identity, following);
   }
 
   private fail(request: Request, error: Error): void {
@@ -202,6 +212,7 @@ export class LongPolls {
     this.requests.delete(request);
     this.stopSharing(request);
     for (const caller of request.callers) caller.signal.removeEventListener('abort', caller);
+    if (request.openAttempts > 0) request.cancelledMs = this.clock.nowMs();
     this.cancel(request);
     return request.callers;
   }
@@ -249,8 +260,8 @@ export class LongPolls {
       const number = ++this.lastNumber;
       const endsMs = nowMs + timeoutMs + graceMs;
       const offer = this.offerFor(request);
-      const [isProbe, stream] = [offer === streamProbe, new StreamReceiver()];
-      const attempt: Attempt = { request, number, subject, node, cohort, sentMs: nowMs, endsMs, isProbe, stream };
+      const [testsStreams, stream] = [offer === streamProbe, new StreamReceiver()];
+      const attempt: Attempt = { request, number, subject, node, cohort, sentMs: nowMs, endsMs, testsStreams, stream };
       request.attempt = attempt;
       request.openAttempts++;
       this.attempts.set(number, attempt);
@@ -294,9 +305,10 @@ export class LongPolls {
     if (message.headers === undefined && streamIn(message.payload) !== undefined) return;
     const { request, subject, node, sentMs } = attempt;
     const mark = streamMarkIn(message.headers);
-    const isNext = attempt.stream.accept(mark);
+    const isNext = attempt.stream.accept(mark) || message.headers?.[errorHeaders.error] !== undefined;
     if (mark?.hasMore !== true) this.forget(attempt);
-    if (attempt.isProbe && mark !== undefined) this.pushed.noteAnsweredProbe();
+    else if (request.cancelledMs !== undefined) this.pushed.noteAfterCancellation(request.cancelledMs);
+    if (attempt.testsStreams && mark !== undefined) this.pushed.noteAnsweredProbe();
     if (!this.hasHeard && !message.noResponders) this.isDeaf ||= this.clock.nowMs() - sentMs >= minSpokenMs;
     if (request.isSettled) return;
     // The callers ask again from the last token that they have.

@@ -89,7 +89,8 @@ export class NodeChoice {
     const isShared = this.isCaughtUp && !this.isInDoubt && timeoutMs === undefined && node === undefined;
     const identity = isShared ? call.identity : undefined;
     const keepsUp = isShared && clock.nowMs() - this.answeredMs <= maxPageAgeMs;
-    const leader = keepsUp && waiting.nodes.followsReferrals ? this.leader : undefined;
+    const isReferred = keepsUp && this.leader !== undefined && waiting.nodes.mayFollowReferral(this.leader);
+    const leader = isReferred ? this.leader : undefined;
     const { onLost } = this;
     return waiting.ask(call, signal, {
       timeoutMs: timeoutMs ?? usualMs,

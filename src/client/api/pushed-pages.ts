@@ -15,6 +15,10 @@ export const maxPageAgeMs = 50;
 const sharedCreditBytes = 4 * 1024 * 1024;
 /** After this many probes without both of their messages, NATS is taken to withhold them. */
 const maxFailedProbes = 8;
+/** A stream that still pushes this long after its cancellation has not received it, or is behind a slow link. */
+const maxCancellationMs = 500;
+/** The client then polls for this long, because every stream that a reader abandons would run to its end. */
+const pollingMs = 600_000;
 
 export class PushedPages {
   /** By the identity of the request that they answer, oldest first. */
@@ -22,6 +26,7 @@ export class PushedPages {
   /** A stream needs both: further responses carry its pages, and heartbeats reveal that its latest page was lost. */
   private readonly passes = { responses: false, heartbeats: false };
   private answeredProbes = 0;
+  private pollsUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly clock: Clock) {}
 
@@ -34,11 +39,18 @@ export class PushedPages {
     if (!this.passes.responses || !this.passes.heartbeats)
       return this.answeredProbes < maxFailedProbes ? streamProbe : undefined;
     // A request without credit still learns which node leads the shards.
-    return String(mayStream ? Math.min(maxStreamCreditBytes, Math.floor(sharedCreditBytes / requests)) : 0);
+    if (!mayStream || this.clock.nowMs() < this.pollsUntilMs) return '0';
+    return String(Math.min(maxStreamCreditBytes, Math.floor(sharedCreditBytes / requests)));
   }
 
   noteAnsweredProbe(): void {
     this.answeredProbes++;
+  }
+
+  /** Records a page of a stream that was cancelled at this time. */
+  noteAfterCancellation(cancelledMs: number): void {
+    const nowMs = this.clock.nowMs();
+    if (nowMs - cancelledMs > maxCancellationMs) this.pollsUntilMs = nowMs + pollingMs;
   }
 
   notePassed(kind: keyof PushedPages['passes']): void {
@@ -50,6 +62,7 @@ export class PushedPages {
     this.passes.responses = false;
     this.passes.heartbeats = false;
     this.answeredProbes = 0;
+    this.pollsUntilMs = Number.NEGATIVE_INFINITY;
   }
 
   add(identity: string, message: BusMessage): void {

@@ -14,7 +14,7 @@ export type StreamOffer = number | typeof streamProbe;
 /** A new stream gets at most its share of this, which bounds what can queue up in the node's connection. */
 const sharedCreditBytes = 32 * 1024 * 1024;
 /**
- * A node that holds more watch requests than this refers no watcher to the leader, and a leader keeps none. So a few
+ * A node that holds more watch requests than this refers no watcher to the leader, even if it is the leader. So a few
  * watchers get their events one hop sooner, and many stay spread over all nodes.
  */
 export const maxReferringWatches = 64;

@@ -35,7 +35,8 @@ export const queryAfter = <Query extends CheckedWatchQuery>(query: Query, { sinc
 
 export class PageServer {
   private readonly reads: ReadQueues;
-  private referrals = 0;
+  private rotations = 0;
+  private isStopped = false;
 
   constructor(private readonly parts: PageServerParts) {
     this.reads = new ReadQueues(parts.clock, parts.countLimit);
@@ -77,7 +78,8 @@ export class PageServer {
       (mayGoOn && asker.push?.(message) === true ? following : ending).push(waiter);
     }
     if (following.length > 0) page.follow(following);
-    const leader = ending.length > 0 && isCaughtUp ? page.leader() : undefined;
+    // A stopping node may still lead, but will not answer the next request.
+    const leader = ending.length > 0 && isCaughtUp && !this.isStopped ? page.leader() : undefined;
     return ending.map(({ asker }) => asker.answer(message, leader));
   }
 
@@ -88,12 +90,13 @@ export class PageServer {
   private withOtherNodes(answer: WatchAnswer): WatchAnswer {
     if (answer.lacksLeader !== true) return answer;
     const others = this.parts.otherNodes();
-    const first = this.referrals++ % Math.max(1, others.length);
+    const first = this.rotations++ % Math.max(1, others.length);
     return { ...answer, otherNodes: [...others.slice(first), ...others.slice(0, first)].slice(0, maxOtherNodes) };
   }
 
   /** Refuses the requests that wait for admission. */
   stop(): void {
+    this.isStopped = true;
     this.reads.refuseWaiting();
   }
 }

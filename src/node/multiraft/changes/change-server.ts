@@ -4,7 +4,7 @@
  * state is kept between requests. A request with a credit is repeated here after each response (`change-stream.ts`).
  *
  * Invariants:
- * 1. Every request gets one response, unless this node stops.
+ * 1. Every request gets one last response, unless this node stops.
  * 2. For each shard, a response holds every change applied after the requester's revision, up to the revision in the
  *    response. Otherwise it reports that some changes are no longer in memory.
  * 3. A response has no changes of a shard that has a different range in the requester's map. After a split, the

@@ -25,11 +25,12 @@ export type ChangeStreamParts = {
 };
 
 /** The request for the changes after the response. Undefined if the stream must end. */
-export function requestAfter(request: ChangesRequest, answer: ChangesAnswer): ChangesRequest | undefined {
+function requestAfter(request: ChangesRequest, answer: ChangesAnswer): ChangesRequest | undefined {
   if (answer.notLed.length > 0 || request.isFresh || request.removals || request.isOver) return undefined;
   if (request.versions) {
     const page = answer.versions;
-    if (!page || page.isDiverged) return undefined;
+    const { after, shardRevision } = request.versions;
+    if (!page || page.isDiverged || (page.upTo <= after && page.shardRevision <= shardRevision)) return undefined;
     return { ...request, versions: { ...request.versions, ...positionAfter(page) } };
   }
   const since = [...request.since];

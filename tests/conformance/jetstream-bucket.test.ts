@@ -2,9 +2,11 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { KV } from '@nats-io/kv';
 import test from '#ava';
 import { BrokerRequests } from '../../src/harness/benchmarks/jetstream/broker-request.js';
 import { connectNats, type JetStreamEntry, readJetStreamBucket } from '../../src/protocol/transport/index.js';
+import { createKv, jetStreamConfig, startSource } from '../support/move-in.js';
 import { startNatsServer } from '../support/nats-server.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-jetstream-'));
@@ -57,4 +59,31 @@ test('keys, values and TTLs of a bucket are read, and deleted keys are not', asy
 
   const missing = await t.throwsAsync(read('nothing'));
   t.like(missing, { code: 'NOT_FOUND' });
+});
+
+test('every remaining key is read, whatever is removed from the bucket meanwhile', async (t) => {
+  const { url, manager } = await startSource(t, jetStreamConfig(t));
+  const keys = Array.from({ length: 100 }, (_, at) => `k${at}`);
+  /** Key `kN` has the revisions 2N+1 and 2N+2. `change` runs between two pages. */
+  const read = async (bucket: string, change: (kv: KV) => Promise<unknown>) => {
+    const kv = await createKv(manager, bucket, { history: 2 });
+    await manager.streams.update(`KV_${bucket}`, { deny_delete: false });
+    await Promise.all(keys.flatMap((key) => [kv.put(key, 'old'), kv.put(key, 'new')]));
+    const found: string[] = [];
+    for await (const { key, value } of readJetStreamBucket({ servers: [url], name: 'test' }, bucket))
+      if (found.push(`${key} ${value}`) === 1) await change(kv);
+    return found;
+  };
+  const lines = keys.map((key) => `${key} new`);
+  const removeOld = (key: number) => manager.streams.deleteMessage('KV_aged', 2 * key + 1, false);
+  const [purged, emptied, aged, rewritten] = await Promise.all([
+    read('purged', () => manager.streams.purge('KV_purged', { filter: '$KV.purged.k99' })),
+    read('emptied', () => manager.streams.purge('KV_emptied')),
+    read('aged', () => Promise.all([80, 81, 82, 83].map(removeOld))),
+    read('rewritten', (kv) => Promise.all(keys.slice(80, 90).flatMap((key) => [kv.put(key, 'x'), kv.put(key, 'new')]))),
+  ]);
+  t.deepEqual(purged, lines.slice(0, -1));
+  t.deepEqual(emptied, lines.slice(0, 64), 'the page that had arrived');
+  t.deepEqual(aged, lines);
+  t.deepEqual(rewritten.sort(), lines.toSorted());
 });

@@ -32,6 +32,7 @@ import {
   wholeBucket,
 } from '../../protocol/wire/index.js';
 import { bad } from './admin-commands.js';
+import { checkOrigin } from './bucket-origin.js';
 import { requestedSettings } from './bucket-settings.js';
 import type { ChangeDraft } from './map-keeper.js';
 
@@ -64,6 +65,7 @@ export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket
   const bucket = wholeBucket({ ...settings, id: unusedId(map), name, ringTag, createdAtMs });
   checkLevel(map, bucket);
   checkLabels([...map.buckets, bucket]);
+  checkOrigin(map, bucket);
   const words = wordsOf(set);
   return {
     kind: 'bucketCreated',
@@ -133,6 +135,7 @@ export function configureBucket(map: ClusterMap, order: BucketCommand<'configure
   if (JSON.stringify(bucket) === JSON.stringify(wholeBucket(known))) return undefined;
   checkLevel(map, bucket);
   checkLabels(map.buckets.map((other) => (other === known ? bucket : other)));
+  checkOrigin(map, bucket, known);
   return { kind: 'bucketChanged', summary: `bucket ${name} (${known.id}): ${wordsOf(set)}`, buckets: [bucket] };
 }
 

@@ -1,6 +1,7 @@
 /** Encodes responses for JetStream clients: as JSON, or as a value with its metadata in headers (direct get). */
 import { emptyBytes } from '../../base/index.js';
 import type { BusHeaders, MessageStatus } from '../../protocol/transport/index.js';
+import { ringraftHeader } from '../../protocol/wire/index.js';
 import { noMessage, type Refusal } from './errors.js';
 import type { Found } from './reads.js';
 import { timeOf } from './streams.js';
@@ -28,7 +29,10 @@ export const jsonAnswer = (body: object): Answer => ({
   failure: (body as Partial<Refusal>).error?.description,
 });
 
-export const apiAnswer = (operation: string, body: object): Answer => jsonAnswer({ type: typeOf(operation), ...body });
+export const apiAnswer = (operation: string, body: object): Answer => ({
+  ...jsonAnswer({ type: typeOf(operation), ...body }),
+  ...(operation === 'STREAM.INFO' && { headers: { [ringraftHeader]: 'true' } }),
+});
 
 export const messageAnswer = (operation: string, found: Found | Refusal): Answer => {
   if ('error' in found) return apiAnswer(operation, found);

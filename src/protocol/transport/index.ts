@@ -4,12 +4,15 @@ export { CredentialCheck, tlsServersOf } from './credential-check.js';
 export { CredentialWatch } from './credential-watch.js';
 export { Inbox, isNoResponders, missingPartsWords, streamIn, streamWords } from './inbox.js';
 export { type JetStreamEntry, readJetStreamBucket } from './jetstream-bucket.js';
+export { isMarkerMessage, lifetimeMsOf, ownTtlMsOf, type StreamTtl } from './jetstream-messages.js';
+export type { StreamMessage } from './jetstream-requests.js';
 export {
   type JetStreamInfo,
   type JetStreamStream,
   openJetStreamStream,
+  readNextPage,
   type StreamAddress,
-  type StreamMessage,
+  type StreamPage,
 } from './jetstream-stream.js';
 export * from './large-responses.js';
 export { LeafLink, type LeafPort } from './leaf-link.js';

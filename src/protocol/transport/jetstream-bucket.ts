@@ -1,7 +1,23 @@
-/** Reads a JetStream key-value bucket, for migration to Ringraft. */
-import { messageOf, messageTtlOf, RingraftError } from '../../base/index.js';
-import type { BusMessage } from './bus.js';
-import { type ApiError, deliveryOf, JetStreamRequests, nanosPerMs, streamNotFound } from './jetstream-requests.js';
+/**
+ * Reads the current values of a JetStream key-value bucket, for migration to Ringraft.
+ *
+ * A consumer of each key's last message does most of the work, but it cannot tell when it is done. Once messages have expired or
+ * were removed, its count of pending messages can be too low or too high, and it can stall at each of them. So whatever the
+ * stream has after the consumer's last delivery is read in order.
+ */
+import { isRingraftError, messageOf, RingraftError } from '../../base/index.js';
+import type { Bus, BusMessage } from './bus.js';
+import { isMarkerMessage, lifetimeMsOf, type StreamTtl } from './jetstream-messages.js';
+import {
+  type ApiError,
+  deliveryOf,
+  JetStreamRequests,
+  messageIn,
+  nanosPerMs,
+  type StreamMessage,
+  streamNotFound,
+} from './jetstream-requests.js';
+import { readNextPage, Stream } from './jetstream-stream.js';
 import { connectNats } from './nats-bus.js';
 import type { NatsOptions } from './nats-options.js';
 
@@ -12,25 +28,24 @@ export type JetStreamEntry = {
   readonly expiresAtMs: number | undefined;
 };
 
-const fetchTimeoutMs = 5000;
+const timeoutMs = 10_000;
+/** How long a pull waits if the messages that it expects have been removed. */
+const pullWaitMs = 1000;
 /** The fetch size. It is small because each message may be a mebibyte. */
 const messagesPerPage = 64;
 /** The server deletes a consumer that has been inactive for this long. */
 const consumerIdleMs = 60_000;
 
-type StreamInfo = {
-  readonly config: { readonly subjects?: readonly string[]; readonly max_age: number };
-  readonly state: { readonly messages: number };
+type StreamConfig = {
+  readonly subjects?: readonly string[];
+  readonly max_age: number;
+  readonly max_msgs_per_subject: number;
+  readonly allow_msg_ttl?: boolean;
 };
-
-/** Parses a per-message TTL (NATS 2.11 and later), which is a duration or seconds. */
-function messageTtlMs(text: string | undefined): number | undefined {
-  if (text === undefined || text === '' || text === 'never') return undefined;
-  return messageTtlOf(text);
-}
+type ConsumerInfo = { readonly name: string; readonly ts?: string; readonly num_pending: number };
 
 async function call<Answer>(requests: JetStreamRequests, subject: string, request: object): Promise<Answer> {
-  const [response] = await requests.gather(subject, request, 2 * fetchTimeoutMs, () => true);
+  const [response] = await requests.gather(subject, request, timeoutMs, () => true);
   if (response === undefined) throw new Error(`no response to $JS.API.${subject}`);
   if (response.noResponders) throw new Error('the server or the account has no JetStream');
   const answer = JSON.parse(response.payload.toString()) as Answer & { readonly error?: ApiError };
@@ -38,12 +53,39 @@ async function call<Answer>(requests: JetStreamRequests, subject: string, reques
   return answer;
 }
 
-async function* entriesOf(requests: JetStreamRequests, bucket: string): AsyncGenerator<JetStreamEntry> {
-  const stream = `KV_${bucket}`;
-  const { config, state } = await call<StreamInfo>(requests, `STREAM.INFO.${stream}`, {});
-  if (state.messages === 0) return;
-  const { name } = await call<{ readonly name: string }>(requests, `CONSUMER.CREATE.${stream}`, {
-    stream_name: stream,
+/** Ends once it has caught up with the stream. */
+async function* messagesAfter(stream: Stream, start: number): AsyncGenerator<StreamMessage> {
+  for (let after = start; ; ) {
+    const { last_seq: last } = (await stream.info()).state;
+    if (after >= last) return;
+    const { messages, upTo } = await readNextPage(stream, after);
+    yield* messages;
+    if (upTo >= last) return;
+    after = upTo;
+  }
+}
+
+/** The first pass finds the last message of each key, so that no value is held. */
+async function* lastMessagesAfter(stream: Stream, after: number): AsyncGenerator<StreamMessage> {
+  const lastOf = new Map<string, number>();
+  for await (const { subject, sequence } of messagesAfter(stream, after)) lastOf.set(subject, sequence);
+  if (lastOf.size === 0) return;
+  for await (const message of messagesAfter(stream, after))
+    if (message.sequence >= (lastOf.get(message.subject) ?? 0)) yield message;
+}
+
+async function* lastMessages(
+  requests: JetStreamRequests,
+  stream: Stream,
+  config: StreamConfig,
+): AsyncGenerator<StreamMessage> {
+  const { isRingraft, state } = await stream.info();
+  const {
+    name,
+    ts,
+    num_pending: pending,
+  } = await call<ConsumerInfo>(requests, `CONSUMER.CREATE.${stream.name}`, {
+    stream_name: stream.name,
     config: {
       deliver_policy: 'last_per_subject',
       ack_policy: 'none',
@@ -54,32 +96,55 @@ async function* entriesOf(requests: JetStreamRequests, bucket: string): AsyncGen
       num_replicas: 1,
     },
   });
-  const next = `CONSUMER.MSG.NEXT.${stream}.${name}`;
-  const pull = { batch: messagesPerPage, expires: fetchTimeoutMs * nanosPerMs };
+  const next = `CONSUMER.MSG.NEXT.${stream.name}.${name}`;
+  const pull = { batch: messagesPerPage, expires: (isRingraft ? timeoutMs / 2 : pullWaitMs) * nanosPerMs };
   const endsPage = (message: BusMessage, count: number): boolean =>
     count === messagesPerPage || (deliveryOf(message)?.pending ?? 0) === 0;
-  for (let sequence = 0; ; ) {
-    let count = 0;
-    for (const message of await requests.gather(next, pull, 2 * fetchTimeoutMs, endsPage)) {
+  // In place of a removed message, nats-server 2.9 delivers the next one, which may be an old value of a deleted key. Later
+  // servers are known by `ts`.
+  const maySubstitute = ts === undefined && !isRingraft && config.max_msgs_per_subject !== 1;
+  const hasChanged = (now: typeof state): boolean => now.last_seq !== state.last_seq || now.messages !== state.messages;
+  let last = { sequence: 0, streamSequence: 0, pending };
+  for (let before = -1; last.pending > 0 && last.sequence > before; ) {
+    before = last.sequence;
+    const page = await requests.gather(next, pull, timeoutMs, endsPage);
+    if (maySubstitute && hasChanged((await stream.info()).state)) break;
+    for (const message of page) {
       const delivery = deliveryOf(message);
       if (delivery === undefined) continue;
-      count++;
       // The consumer resends nothing that was lost with a connection, or arrived after its page had timed out.
-      if (delivery.sequence !== ++sequence) throw new Error('messages were lost on the way, so keys would be missing');
-      const { subject, payload, headers = {}, hasBadHeaders } = message;
-      if (hasBadHeaders === true) throw new Error(`the headers of ${subject} are malformed or too long`);
-      if (!headers['KV-Operation'] && !headers['Nats-Marker-Reason']) {
-        const ttlMs =
-          messageTtlMs(headers['Nats-TTL']) ?? (config.max_age > 0 ? config.max_age / nanosPerMs : undefined);
-        yield {
-          key: Buffer.from(subject.replace(/^\$KV\.[^.]+\./, '')),
-          value: Buffer.from(payload),
-          expiresAtMs: ttlMs === undefined ? undefined : Math.ceil(delivery.storedAtMs + ttlMs),
-        };
-      }
-      if (delivery.pending === 0) return;
+      if (delivery.sequence !== last.sequence + 1)
+        throw new Error('messages were lost on the way, so keys would be missing');
+      last = delivery;
+      yield messageIn(message, delivery);
     }
-    if (count === 0) throw new RingraftError('TIMEOUT', `JetStream sends nothing more of ${bucket}`);
+  }
+  // Ringraft's count is reliable, but the revisions of a sharded bucket have no order to go on in.
+  if (isRingraft) {
+    if (last.pending === 0) return;
+    throw new RingraftError('TIMEOUT', `Ringraft sends nothing more of ${stream.name}`);
+  }
+  try {
+    yield* lastMessagesAfter(stream, last.streamSequence);
+  } catch (error) {
+    // A login that may only create a consumer and pull from it has to rely on the count.
+    if (last.pending > 0 || !isRingraftError(error, 'DENIED')) throw error;
+  }
+}
+
+async function* entriesOf(bus: Bus, stream: Stream): AsyncGenerator<JetStreamEntry> {
+  const requests = new JetStreamRequests(bus);
+  const { config } = await call<{ readonly config: StreamConfig }>(requests, `STREAM.INFO.${stream.name}`, {});
+  const ttl: StreamTtl = { ttlMs: config.max_age / nanosPerMs, allowsTtl: config.allow_msg_ttl === true };
+  for await (const { subject, payload, headers, storedAtMs } of lastMessages(requests, stream, config)) {
+    if (headers === undefined) throw new Error(`the headers of ${subject} are malformed or too long`);
+    if (isMarkerMessage(headers)) continue;
+    const ttlMs = lifetimeMsOf(headers, ttl);
+    yield {
+      key: Buffer.from(subject.replace(/^\$KV\.[^.]+\./, '')),
+      value: Buffer.from(payload),
+      expiresAtMs: ttlMs === 0 ? undefined : Math.ceil(storedAtMs + ttlMs),
+    };
   }
 }
 
@@ -87,14 +152,15 @@ async function* entriesOf(requests: JetStreamRequests, bucket: string): AsyncGen
 export async function* readJetStreamBucket(options: NatsOptions, bucket: string): AsyncGenerator<JetStreamEntry> {
   if (!/^[-\w]+$/.test(bucket)) throw new RingraftError('BAD_REQUEST', `no bucket of JetStream is called ${bucket}`);
   const bus = await connectNats(options, ['client']);
+  const stream = new Stream(bus, `KV_${bucket}`, undefined, timeoutMs);
   try {
-    yield* entriesOf(new JetStreamRequests(bus), bucket);
+    yield* entriesOf(bus, stream);
   } catch (cause) {
     if (cause instanceof RingraftError) throw cause;
     const isMissing = (cause as ApiError).err_code === streamNotFound;
     const what = isMissing ? 'there is no such bucket' : messageOf(cause);
     throw new RingraftError(isMissing ? 'NOT_FOUND' : 'UNREACHABLE', `JetStream, bucket ${bucket}: ${what}`, { cause });
   } finally {
-    await bus.close();
+    await stream.close();
   }
 }

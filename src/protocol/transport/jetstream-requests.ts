@@ -1,6 +1,6 @@
 /** Requests to the API of real JetStream, and the messages that its consumers deliver. */
 import { systemClock } from '../../base/index.js';
-import type { Bus, BusMessage } from './bus.js';
+import type { Bus, BusHeaders, BusMessage } from './bus.js';
 import { gather } from './request-reply.js';
 
 export const nanosPerMs = 1_000_000;
@@ -32,6 +32,20 @@ export function deliveryOf({ replyTo }: BusMessage): Delivery | undefined {
     pending: Number(tokens[at + 1]),
   };
 }
+
+export type StreamMessage = {
+  readonly sequence: number;
+  readonly storedAtMs: number;
+  readonly subject: string;
+  readonly payload: Buffer;
+  /** Undefined if they are malformed or too long. */
+  readonly headers: BusHeaders | undefined;
+};
+
+export const messageIn = (
+  { subject, payload, headers = {}, hasBadHeaders }: BusMessage,
+  { streamSequence: sequence, storedAtMs }: Delivery,
+): StreamMessage => ({ sequence, storedAtMs, subject, payload, headers: hasBadHeaders ? undefined : headers });
 
 export class JetStreamRequests {
   private readonly inFlight = new Set<AbortController>();

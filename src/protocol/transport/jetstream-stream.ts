@@ -9,8 +9,17 @@
  * 2. Every consumer reads the stream that the first `info` described, not a later one of the same name.
  */
 import { isRingraftError, RingraftError, systemClock } from '../../base/index.js';
-import type { Bus, BusHeaders, BusMessage } from './bus.js';
-import { type ApiError, deliveryOf, JetStreamRequests, nanosPerMs, streamNotFound } from './jetstream-requests.js';
+import { ringraftHeader } from '../wire/index.js';
+import type { Bus, BusMessage } from './bus.js';
+import {
+  type ApiError,
+  deliveryOf,
+  JetStreamRequests,
+  messageIn,
+  nanosPerMs,
+  type StreamMessage,
+  streamNotFound,
+} from './jetstream-requests.js';
 import { connectNats } from './nats-bus.js';
 import type { NatsOptions } from './nats-options.js';
 
@@ -18,23 +27,14 @@ export type JetStreamInfo = {
   readonly config: Readonly<Record<string, unknown>>;
   readonly created: string;
   readonly state: { readonly messages: number; readonly last_seq: number };
-  /** Present if a Ringraft cluster has answered in the place of JetStream. */
-  readonly served_by?: string;
-};
-
-export type StreamMessage = {
-  readonly sequence: number;
-  readonly storedAtMs: number;
-  readonly subject: string;
-  readonly payload: Buffer;
-  /** Undefined if they are malformed or too long. */
-  readonly headers: BusHeaders | undefined;
+  /** A Ringraft cluster has answered in the place of JetStream. */
+  readonly isRingraft: boolean;
 };
 
 /** The page covers the sequences up to `upTo`, which may lie beyond its last message. */
 export type StreamPage = { readonly messages: readonly StreamMessage[]; readonly upTo: number };
 
-export type JetStreamStream = Pick<Stream, 'name' | 'info' | 'read' | 'close'>;
+export type JetStreamStream = Pick<Stream, 'name' | 'info' | 'read' | 'emptyUpTo' | 'close'>;
 
 type Consumer = {
   readonly name: string;
@@ -57,11 +57,14 @@ const maxPageBytes = 4 * 1024 * 1024;
 const consumerIdleMs = 60_000;
 /** nats-server 2.9 sends no status message if a pull expires between two deliveries. A pause this long ends the page. */
 const quietMs = 1000;
+/** How long a read waits if the messages that it expects have been removed. */
+const removedWaitMs = 500;
+const maxEmptyReads = 5;
 const maxConcurrentProbes = 32;
 const consumerNotFound = 10014;
 const messageNotFound = 10037;
 
-class Stream {
+export class Stream {
   private readonly requests: JetStreamRequests;
   private consumer: Consumer | undefined;
   private createdMs: number | undefined;
@@ -81,19 +84,21 @@ class Stream {
     if (!this.bus.isConnected('client')) throw new RingraftError('UNREACHABLE', "the source's NATS is not connected");
   }
 
-  private async call<Answer>(subject: string, request?: object): Promise<Answer> {
+  private async call<Answer>(subject: string, request?: object): Promise<Answer & Pick<JetStreamInfo, 'isRingraft'>> {
     this.checkConnected();
     const [response] = await this.requests.gather(subject, request, this.timeoutMs, () => true);
     const whole = `${this.requests.prefix}.${subject}`;
     if (response === undefined) throw new RingraftError('TIMEOUT', `JetStream does not respond on ${whole}`);
     if (response.noResponders) throw new RingraftError('UNREACHABLE', `no JetStream listens on ${whole}`);
-    let answer: Answer & { readonly error?: ApiError };
+    let answer: Answer & { readonly error?: ApiError; readonly served_by?: string };
     try {
       answer = { ...JSON.parse(response.payload.toString()) };
     } catch (cause) {
       throw new RingraftError('BAD_REQUEST', `the response on ${whole} is not JSON`, { cause });
     }
-    if (answer.error === undefined) return answer;
+    // Nodes of release 0.3 send a field instead of the header.
+    const isRingraft = response.headers?.[ringraftHeader] !== undefined || answer.served_by === 'ringraft';
+    if (answer.error === undefined) return { ...answer, isRingraft };
     const { code, err_code: apiCode, description } = answer.error;
     if (apiCode === streamNotFound) throw new RingraftError('NOT_FOUND', `JetStream has no stream ${this.name}`);
     const message = `JetStream refuses ${whole}: ${description}`;
@@ -126,6 +131,17 @@ class Stream {
       return { messages: page.messages.filter(({ sequence }) => sequence < skipped), upTo: skipped - 1 };
     consumer.upTo = page.upTo;
     return page;
+  }
+
+  /**
+   * The stream has no message from `after + 1` up to the returned sequence, and will never have one. Newer servers do not
+   * report that a consumer has passed removed messages at the end of the stream. Nor does an idle consumer prove that, since
+   * its replica may be behind, so the stream's leader is asked.
+   */
+  async emptyUpTo(after: number): Promise<number> {
+    // A message that is written between the two requests must lie beyond the result.
+    const { last_seq: last } = (await this.info()).state;
+    return Math.min(last, (await this.firstFrom(after + 1)) - 1);
   }
 
   /** The first message in the page's range that the stream has and the page lacks. */
@@ -187,9 +203,7 @@ class Stream {
       const delivery = deliveryOf(message);
       if (delivery?.sequence !== consumer.deliveries + 1) break;
       consumer.deliveries++;
-      const { subject, payload, headers = {}, hasBadHeaders } = message;
-      const { streamSequence: sequence, storedAtMs } = delivery;
-      messages.push({ sequence, storedAtMs, subject, payload, headers: hasBadHeaders ? undefined : headers });
+      messages.push(messageIn(message, delivery));
     }
     return messages;
   }
@@ -212,7 +226,7 @@ class Stream {
     };
   }
 
-  /** The last sequence that the consumer has delivered or found removed. Undefined if it is gone, or a delivery was lost. */
+  /** The last sequence that the consumer reports as delivered or removed. Undefined if it is gone, or a delivery was lost. */
   private async passedBy({ name, deliveries }: Consumer): Promise<number | undefined> {
     try {
       const { delivered } = await this.call<ConsumerInfo>(`CONSUMER.INFO.${this.name}.${name}`);
@@ -237,6 +251,25 @@ class Stream {
     await this.stop();
     await this.bus.close();
   }
+}
+
+/** For a stream whose last sequence is known to be above `after`. The page's `upTo` is above it too. */
+export async function readNextPage(stream: JetStreamStream, after: number): Promise<StreamPage> {
+  let denial: unknown;
+  // After a lost or skipped message, the next read has a new consumer.
+  for (let read = 0; read < maxEmptyReads; read++) {
+    const page = await stream.read(after, removedWaitMs);
+    if (page.upTo > after) return page;
+    try {
+      const upTo = await stream.emptyUpTo(after);
+      if (upTo > after) return { messages: [], upTo };
+    } catch (error) {
+      // A login without this permission is enough if the next read succeeds.
+      if (!isRingraftError(error, 'DENIED')) throw error;
+      denial = error;
+    }
+  }
+  throw denial ?? new RingraftError('TIMEOUT', `JetStream sends nothing of ${stream.name} after revision ${after}`);
 }
 
 export type StreamAddress = { readonly bucket: string; readonly domain: string | undefined };

@@ -8,6 +8,16 @@ export const echoEntry = '_ringraft.stream';
 /** Another hidden entry: it identifies the stream that `kvctl move-in` has copied into the bucket. */
 export const originEntry = '_ringraft.origin';
 
+/** The value of `originEntry`. It is stored, and kvctl compares it as text. */
+export const originOfStream = (stream: string, createdMs: number): string =>
+  `${stream} created ${new Date(createdMs).toISOString()}`;
+
+/**
+ * A header of a node's response to `STREAM.INFO`, by which `kvctl move-in` knows that its source is not JetStream. Strict
+ * clients would fail on an extra field in the body.
+ */
+export const ringraftHeader = 'Ringraft-Served';
+
 /** nats-server's values for a field that a request leaves out. The positions are stored: only append. */
 const defaults = {
   num_replicas: 1,

@@ -21,7 +21,7 @@ export type Compared = {
   equal: number;
   /** The versions that the source has delivered. */
   delivered: number;
-  /** The equal versions whose messages have more than a version can hold. */
+  /** The versions whose messages have more than a version can hold. */
   withExtras: number;
   differenceCount: number;
   /** The first few. */
@@ -34,9 +34,16 @@ export type ComparisonParts = {
   readonly mayDrop: () => Promise<boolean>;
   readonly onDropped: (count: number) => void;
   readonly onProgress: (revision: number) => void;
+  /** If given, it gets the keys with missing or extra versions at the end, and returns the `mapKey` of those it has repaired. */
+  readonly repair?: ((keys: readonly Buffer[]) => Promise<ReadonlySet<string>>) | undefined;
+  readonly onCopied: (count: number) => void;
 };
 
+type Located = Pick<KeyVersion, 'revision' | 'key'>;
+
 const maxListed = 20;
+/** Any further ones are differences, which the next run repairs. */
+const maxRepairable = 500_000;
 
 function differenceOf(source: SourceVersion, copy: KeyVersion): Difference['what'] | undefined {
   if (!source.key.equals(copy.key)) return 'key';
@@ -52,6 +59,9 @@ export class Comparison {
   private source: readonly SourceVersion[] = [];
   private sourceAt = 0;
   private sourceUpTo = 0;
+  private readonly repairable: (Located & { readonly what: 'missing' | 'extra' })[] = [];
+  /** A revision means something else in each bucket, so a repair could give it to two keys. */
+  private isForked = false;
 
   /** Both sides must have reached the revision `last`. */
   constructor(
@@ -62,7 +72,10 @@ export class Comparison {
   /** Undefined if the comparison ended early. */
   async run(): Promise<Compared | undefined> {
     for (let after = 0; after < this.last; ) {
-      const { versions, upTo, wallMs } = await this.parts.sides.readTarget(after);
+      const page = await this.parts.sides.readTarget(after);
+      const { versions, upTo } = page;
+      // If the source's clock is ahead, a copied marker removes a value that has not expired by the cluster's clock.
+      const wallMs = Math.max(page.wallMs, page.head.writtenAtMs);
       after = Math.min(upTo, this.last);
       const extra: KeyVersion[] = [];
       for (const copy of versions) {
@@ -76,6 +89,7 @@ export class Comparison {
       if (extra.length > 0 && !(await this.drop(extra))) return undefined;
       this.parts.onProgress(after);
     }
+    if (this.repairable.length > 0 && !(await this.repair())) return undefined;
     this.found.differences.sort((one, other) => one.revision - other.revision);
     return this.found;
   }
@@ -92,6 +106,7 @@ export class Comparison {
       }
       this.sourceAt++;
       this.found.delivered++;
+      if (next.hasExtras) this.found.withExtras++;
       if (next.revision === revision) return next;
       this.noteMissing(next, wallMs);
     }
@@ -99,23 +114,41 @@ export class Comparison {
 
   /** The two sides remove an expired version at slightly different times. */
   private noteMissing(source: SourceVersion, wallMs: number): void {
-    if (source.endMs === 0 || source.endMs > wallMs) this.note(source, 'missing');
+    if (source.endMs === 0 || source.endMs > wallMs) this.noteOneSided(source, 'missing');
   }
 
   private compare(source: SourceVersion, copy: KeyVersion): void {
     const what = differenceOf(source, copy);
+    this.isForked ||= what !== undefined && what !== 'expiry';
     if (what !== undefined) this.note(source, what);
-    else {
-      this.found.equal++;
-      if (source.hasExtras) this.found.withExtras++;
-    }
+    else this.found.equal++;
   }
 
-  private note({ revision, key }: Pick<KeyVersion, 'revision' | 'key'>, what: Difference['what']): void {
+  private noteOneSided({ revision, key }: Located, what: 'missing' | 'extra'): void {
+    if (this.parts.repair === undefined || this.repairable.length >= maxRepairable) this.note({ revision, key }, what);
+    else this.repairable.push({ revision, key: Buffer.from(key), what });
+  }
+
+  private async repair(): Promise<boolean> {
+    const { mayDrop, repair, onCopied, onDropped } = this.parts;
+    if (!(await mayDrop())) return false;
+    const repaired = this.isForked ? undefined : await repair?.(this.repairable.map(({ key }) => key));
+    for (const version of this.repairable) {
+      if (!repaired?.has(mapKey(version.key))) this.note(version, version.what);
+      else if (version.what === 'extra') onDropped(1);
+      else {
+        onCopied(1);
+        this.found.equal++;
+      }
+    }
+    return true;
+  }
+
+  private note({ revision, key }: Located, what: Difference['what']): void {
     if (this.found.differenceCount++ < maxListed) this.found.differences.push({ revision, key: key.toString(), what });
   }
 
-  /** Only the oldest versions of a key can be dropped. Others remain as differences. */
+  /** Only the oldest versions of a key can be dropped. Others are left to the repair, or remain as differences. */
   private async drop(extra: readonly KeyVersion[]): Promise<boolean> {
     const { sides, mayDrop, onDropped } = this.parts;
     if (!(await mayDrop())) return false;
@@ -133,7 +166,7 @@ export class Comparison {
       groups = groups.filter((group, at) => {
         const outcome = outcomes[at];
         if (outcome?.ok) onDropped(outcome.result);
-        else this.note(group.pop() as KeyVersion, 'extra');
+        else this.noteOneSided(group.pop() as KeyVersion, 'extra');
         return !outcome?.ok && group.length > 0;
       });
     }

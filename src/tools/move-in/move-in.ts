@@ -3,14 +3,15 @@
  *
  * Invariants:
  * 1. The target's newest revision is the only record of progress, so a move can be killed at any time and run again.
- * 2. The result is `equal` only if the source did not change during the comparison, apart from expiries.
+ * 2. The result is `equal` only if the source did not change during the comparison, apart from expiries and their markers.
  * 3. The copy and the comparison read the source in the same way, so both would miss the same message. If nothing expires, the
  *    source's own count must therefore confirm what was read.
  */
 import { afterEffect, isRingraftError, RingraftError } from '../../base/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
-import type { MapBucket } from '../../protocol/wire/index.js';
-import { type Compared, Comparison } from './comparison.js';
+import { KeyChange, type MapBucket } from '../../protocol/wire/index.js';
+import { type Compared, Comparison, type ComparisonParts } from './comparison.js';
+import { recopy } from './recopy.js';
 import { Sides, type SidesParts, type SourcePage } from './sides.js';
 import type { SourceVersion } from './source-versions.js';
 import { otherSettings, prepareTarget, type TargetParts, ttlOf } from './target-bucket.js';
@@ -89,7 +90,7 @@ class Move {
       compared = await this.compare(await this.catchUp(switchOver === undefined ? 'copying' : 'draining'));
     const { withExtras, delivered: _, ...found } = compared ?? nothingCompared;
     if (withExtras > 0)
-      note(`the application's headers, or a marker's payload, are not copied: ${withExtras} versions`);
+      note(`the application's headers, or a marker's payload or TTL, are not copied: ${withExtras} versions`);
     const outcome = compared === undefined ? 'changing' : found.differenceCount > 0 ? 'different' : 'equal';
     return { outcome, resumedAfter, revision: this.revision, copied: this.copied, dropped: this.dropped, ...found };
   }
@@ -162,7 +163,7 @@ class Move {
       await this.catchUp('following');
       return this.isFollowing;
     };
-    await this.comparison(revision, mayDrop, () => {}).run();
+    await this.comparison(revision, { mayDrop, onProgress() {} }).run();
     const endMs = clock.nowMs();
     this.nextSweepMs = endMs + Math.max(minSweepPauseMs, sweepPauseFactor * (endMs - startMs));
   }
@@ -170,32 +171,55 @@ class Move {
   /** The source may have made space by a purge or an expiry. Returns whether versions were dropped. */
   private async freeSpace(): Promise<boolean> {
     const before = this.dropped;
-    await this.comparison(this.revision, async () => true).run();
+    await this.comparison(this.revision, { mayDrop: async () => true }).run();
     return this.dropped > before;
   }
 
-  private comparison(
-    last: number,
-    mayDrop: () => Promise<boolean>,
-    onProgress = (revision: number): void => this.parts.onProgress({ phase: 'comparing', revision, last }),
-  ): Comparison {
+  private comparison(last: number, parts: Pick<ComparisonParts, 'mayDrop'> & Partial<ComparisonParts>): Comparison {
+    const onProgress = (revision: number): void => this.parts.onProgress({ phase: 'comparing', revision, last });
+    const onCopied = (count: number): void => {
+      this.copied += count;
+    };
     const onDropped = (count: number): void => {
       this.dropped += count;
       this.hasEffect = true;
     };
-    return new Comparison({ sides: this.sides, mayDrop, onDropped, onProgress }, last);
+    return new Comparison({ sides: this.sides, onCopied, onDropped, onProgress, ...parts }, last);
+  }
+
+  /** Copies the markers that the server has written for expired keys. Returns how far, or undefined at any other write. */
+  private async copyExpiries(after: number, last: number): Promise<number | undefined> {
+    let reached = after;
+    while (reached < last) {
+      const page = await this.sides.readSource(reached);
+      if (page.versions.some(({ kind }) => kind !== KeyChange.Expire)) return undefined;
+      await this.copy(page);
+      reached = page.upTo;
+    }
+    return reached;
   }
 
   /** Undefined if the source has changed since it had the state `before`. */
   private async compare({ config, state: before }: JetStreamInfo): Promise<Compared | undefined> {
     const expires = ttlOf(config) > 0 || config.allow_msg_ttl === true;
+    let checkedUpTo = before.last_seq;
     // A write may have superseded a version. Dropping that before its successor is copied would make the key disappear.
     const isUnchanged = async (): Promise<boolean> => {
       const { state } = await this.look();
-      return state.last_seq === before.last_seq && (expires || state.messages === before.messages);
+      if (!config.subject_delete_marker_ttl)
+        return state.last_seq === before.last_seq && (expires || state.messages === before.messages);
+      const reached = await this.copyExpiries(checkedUpTo, state.last_seq);
+      checkedUpTo = reached ?? checkedUpTo;
+      return reached !== undefined;
+    };
+    const hasHistoryWithTtls = config.allow_msg_ttl === true && (this.sides.bucket.history ?? 1) > 1;
+    const repair = (keys: readonly Buffer[]) => {
+      this.hasEffect = true;
+      return recopy(this.sides, keys, this.revision);
     };
     if (!(await isUnchanged())) return undefined;
-    const compared = await this.comparison(before.last_seq, isUnchanged).run();
+    const parts = { mayDrop: isUnchanged, ...(hasHistoryWithTtls && { repair }) };
+    const compared = await this.comparison(before.last_seq, parts).run();
     if (compared === undefined || !(await isUnchanged())) return undefined;
     if (expires || compared.delivered === before.messages) return compared;
     const counts = `stream ${config.name} counts ${before.messages} messages, but delivers ${compared.delivered}`;

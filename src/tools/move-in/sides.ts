@@ -2,8 +2,19 @@
 import { type Clock, hasCode, isRingraftError, pause, RingraftError, unavailableCodes } from '../../base/index.js';
 import type { RingraftClient, Settled } from '../../client/core/index.js';
 import { orderedCallsOf, type Trim } from '../../client/routing/index.js';
-import type { JetStreamInfo, JetStreamStream } from '../../protocol/transport/index.js';
-import { type BucketHead, KeyChange, type MapBucket, type VersionPage } from '../../protocol/wire/index.js';
+import {
+  type JetStreamInfo,
+  type JetStreamStream,
+  readNextPage,
+  type StreamPage,
+} from '../../protocol/transport/index.js';
+import {
+  type BucketHead,
+  KeyChange,
+  type MapBucket,
+  usualMarkerTtlMs,
+  type VersionPage,
+} from '../../protocol/wire/index.js';
 import { type SourceVersion, type Translation, versionOf } from './source-versions.js';
 import { checkCopy } from './target-bucket.js';
 
@@ -22,9 +33,6 @@ export type SidesParts = {
 export type SourcePage = { readonly versions: readonly SourceVersion[]; readonly upTo: number };
 
 const retryMs = 250;
-/** How long a read waits if the messages that it expects have been removed. */
-const removedWaitMs = 500;
-const maxEmptyReads = 5;
 const maxPageVersions = 4096;
 
 /** A replay and a trim may be repeated even if their outcome is unknown. */
@@ -39,7 +47,8 @@ export class Sides {
     { config }: JetStreamInfo,
   ) {
     const root = `$KV.${parts.stream.name.slice('KV_'.length)}.`;
-    this.translation = { root, allowsTtl: config.allow_msg_ttl === true, rules: bucket };
+    const { ttlMs, markerTtlMs = usualMarkerTtlMs(ttlMs) } = bucket;
+    this.translation = { root, allowsTtl: config.allow_msg_ttl === true, ttlMs, markerTtlMs };
   }
 
   private async retrying<T>(call: () => Promise<T>): Promise<T> {
@@ -62,24 +71,16 @@ export class Sides {
 
   /** The page is empty if the source gets no message within `waitMs`. */
   awaitSource(after: number, waitMs: number): Promise<SourcePage> {
-    return this.retrying(() => this.sourcePage(after, waitMs));
+    return this.sourcePage(() => this.parts.stream.read(after, waitMs));
   }
 
   /** For a source whose last revision is known to be above `after`. The page's `upTo` is above it too. */
   readSource(after: number): Promise<SourcePage> {
-    const { stream } = this.parts;
-    return this.retrying(async () => {
-      // After a lost or skipped message, the next read has a new consumer.
-      for (let read = 0; read < maxEmptyReads; read++) {
-        const page = await this.sourcePage(after, removedWaitMs);
-        if (page.upTo > after) return page;
-      }
-      throw new RingraftError('TIMEOUT', `JetStream sends nothing of ${stream.name} after revision ${after}`);
-    });
+    return this.sourcePage(() => readNextPage(this.parts.stream, after));
   }
 
-  private async sourcePage(after: number, waitMs: number): Promise<SourcePage> {
-    const { messages, upTo } = await this.parts.stream.read(after, waitMs);
+  private async sourcePage(read: () => Promise<StreamPage>): Promise<SourcePage> {
+    const { messages, upTo } = await this.retrying(read);
     return { versions: messages.map((message) => versionOf(message, this.translation)), upTo };
   }
 
@@ -119,6 +120,24 @@ export class Sides {
         if (!isRingraftError(error, 'CONFLICT')) throw error;
       },
     );
+  }
+
+  /**
+   * Replaces all versions of each key, which are given in ascending order. Does nothing, and returns false, unless the
+   * bucket's newest revision is `revision`.
+   */
+  replace(revision: number, keys: readonly (readonly SourceVersion[])[]): Promise<boolean> {
+    const restored = keys.map((versions) => {
+      const { key, kind, endMs } = versions.at(-1) as SourceVersion;
+      return { key, versions: versions.toReversed(), floor: 0, expiresAtMs: kind === KeyChange.Put ? endMs : 0 };
+    });
+    return this.retrying(async () => {
+      // A restore has no condition of its own.
+      if ((await this.targetHead()).revision !== revision) return false;
+      const outcomes = await this.parts.client.restoreMany(this.bucket.name, restored);
+      for (const one of outcomes) if (!one.ok) throw one.error;
+      return true;
+    });
   }
 
   /** The only failures among the outcomes are conflicts. */

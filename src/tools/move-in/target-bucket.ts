@@ -14,6 +14,7 @@ import {
   liveBucket,
   type MapBucket,
   originEntry,
+  originOfStream,
   withoutEcho,
 } from '../../protocol/wire/index.js';
 
@@ -71,16 +72,16 @@ export function otherSettings(config: Config, bucket: MapBucket): readonly { tex
   });
 }
 
-function checkSource({ config, served_by }: JetStreamInfo, note: TargetParts['note']): void {
+function checkSource({ config, state, isRingraft }: JetStreamInfo, note: TargetParts['note']): void {
   const refused = (why: string) => new RingraftError('BAD_REQUEST', `stream ${config.name} cannot be moved in: ${why}`);
   const { history } = settingsOf(config);
-  if (served_by === 'ringraft')
-    throw refused('Ringraft answers for it, not JetStream. Name the source with --from or --domain');
+  if (isRingraft) throw refused('Ringraft answers for it, not JetStream. Name the source with --from or --domain');
   if (isSet(config.mirror)) throw refused('it is a mirror; move its origin instead');
   // A consumer would remove messages from any other kind of stream.
   if (config.retention !== 'limits') throw refused(`its retention is ${config.retention}, not limits`);
   if (history === 0 || history > maxOf('history'))
     throw refused(`its history is ${history || 'unlimited'}, and that of a bucket is at most ${maxOf('history')}`);
+  if (state.last_seq >= 2 ** 47) throw refused(`its revision is ${state.last_seq}, and that of a bucket is below 2^47`);
   if (limitOf(config.max_msg_size) > maxOf('maxValueBytes'))
     note(`max_value_size is lowered from ${config.max_msg_size} to ${maxOf('maxValueBytes')}, the maximum of a bucket`);
   for (const field of uncopiedFields) if (isSet(config[field])) note(`the setting ${field} is not copied`);
@@ -95,7 +96,7 @@ export function checkCopy({ name }: MapBucket, { revision, replayedUpTo }: Bucke
 }
 
 const originOf = ({ config, created }: JetStreamInfo): string =>
-  `${config.name} created ${new Date(created).toISOString()}`;
+  originOfStream(String(config.name), Date.parse(created));
 
 async function create({ client, name, timeoutMs }: TargetParts, info: JetStreamInfo): Promise<MapBucket> {
   const own = settingsOf(info.config);

@@ -1,0 +1,32 @@
+/** Goal: `kvctl move-in` never takes a cluster for JetStream, whichever of the two is of release 0.3. */
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import t from '#tap';
+import { readyCluster } from '../support/ready-cluster.js';
+import { until } from '../support/until.js';
+import { untilLevel } from './feature-level.js';
+import { presentBuild, releasedBuild, releases } from './releases.js';
+
+const [released, present] = [await releasedBuild(releases[2]), await presentBuild()];
+
+for (const [tool, nodes] of [
+  [released, present],
+  [present, released],
+] as const) {
+  t.test(`kvctl of ${tool.name} is refused without --from, with nodes of ${nodes.name}`, async (t) => {
+    const settings = () => ({ jetstreamDefault: true });
+    const cluster = await readyCluster(t, { kvd: nodes.kvd, nodes: 1, shards: 1, settings });
+    const client = await cluster.client();
+    await untilLevel(cluster, client, nodes.level);
+    await until('the node serves', () => cluster.logOf('n1').includes('served without a domain'));
+    for (const name of ['prepared', 'used']) await cluster.output('bucket', 'create', name, '--ordered');
+    for (const name of ['used', 'other']) await client.put(name, 'a', 'x');
+    const before = (await client.map()).map.buckets;
+    // Unless they are refused, all of these report `equal`: the first two without having copied anything.
+    for (const args of [['prepared'], ['converted', '--source', 'other'], ['twin', '--source', 'used']]) {
+      const moving = promisify(execFile)(process.execPath, [tool.kvctl, ...cluster.target, 'move-in', ...args]);
+      await t.rejects(moving, { code: 2, stderr: /Ringraft answers for it, not JetStream.* --from or --domain/ });
+    }
+    t.same((await client.map()).map.buckets, before);
+  });
+}

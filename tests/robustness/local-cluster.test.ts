@@ -2,8 +2,10 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { connect } from 'nats';
 import t from '#tap';
 import { kvctlPath, runProgram } from '../support/cluster.js';
+import { collect } from '../support/kv-checks.js';
 import { kvctl } from '../support/kvctl.js';
 import { until } from '../support/until.js';
 
@@ -23,6 +25,12 @@ t.test('up, status and down: a local cluster from a directory with a space', asy
   t.match(up.stdout.toString(), /^nats:\/\/127\.0\.0\.1:\d+\n$/);
   t.equal((await local('up')).code, 0, 'up again says that it runs');
   t.equal((await local('put', 'k', 'v', '-t', '60s')).code, 0, 'the local cluster is found');
+  const nats = await connect({ servers: up.stdout.toString().trim() });
+  t.teardown(() => nats.close());
+  const orders = await nats.jetstream({ timeout: 60_000 }).views.kv('orders', { timeout: 60_000 });
+  await orders.put('a', '1');
+  t.same(await collect(orders.keys()), ['a'], 'JetStream KV clients are served, though the file does not mention them');
+  await nats.close();
   // A new cluster may still be moving its leaders.
   const status = await until('status succeeds', async () => {
     const result = await local('status', '--check', '-o', 'json');

@@ -1,5 +1,6 @@
 # Three nodes of a Ringraft cluster, for an existing NATS service at nats:4222, with its leafnode port at nats:7422.
 # If NATS has logins, that port needs its own: see docs/deployment.md#the-leaf-link.
+# JetStream KV clients must name the domain "ringraft", and an administrator creates their buckets: see docs/jetstream-kv.md.
 # docs/deployment.md says what to change.
 apiVersion: v1
 kind: ConfigMap

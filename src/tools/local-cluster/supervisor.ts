@@ -57,6 +57,8 @@ export type StartOptions = {
   readonly brokers?: number | undefined;
   /** If false, the nodes do not use the leafnode ports of shared brokers. */
   readonly hasLeafLinks?: boolean;
+  /** Settings for the nodes, which override those of the file. */
+  readonly addedSettings?: Readonly<Record<string, unknown>> | undefined;
 };
 
 /** Returns the node ids of the configuration, unless `nodes` gives a count for a new cluster. */
@@ -89,7 +91,7 @@ function writeEffectiveConfig(
   brokers: readonly BrokerPlan[],
 ): { path: string; config: ClusterConfig } {
   const { stateDirectory } = options;
-  const input = JSON.parse(readTextFile(options.configPath)) as Record<string, unknown>;
+  const input: Record<string, unknown> = { ...JSON.parse(readTextFile(options.configPath)), ...options.addedSettings };
   const access = options.secureDirectory === undefined ? {} : loadConfig(options.configPath).nats;
   input.nats = { ...access, servers: brokers.map(({ url }) => url) };
   const leafUrls = brokers.flatMap(({ leafUrl }) => leafUrl ?? []);

@@ -27,6 +27,7 @@ import type { Context } from '../frame/context.js';
 import { inKebabCase } from '../frame/yargs.js';
 import { bucketKindWords, firstBuckets, openBucketsWords } from '../parts/first-buckets.js';
 import { defaultPort, firstConfig, knownConfig, leafPortOf, parseHost, portOf } from '../parts/first-config.js';
+import { plainJetStreamNote, securedJetStreamNote } from '../parts/jetstream-access.js';
 import { reportRefreshed } from '../parts/refreshed-rights.js';
 import { type ReloadInstructions, reloadInstructions } from '../parts/reload-instructions.js';
 import { noteTransactionLimits } from '../parts/transaction-limits.js';
@@ -45,6 +46,8 @@ function writeServerConfig({ configPath, io }: Context, port: number, leaf: stri
   const path = join(dirname(configPath), fileNames.server);
   if (existsSync(path)) {
     io.err.write(`kept ${path} as it is\n`);
+    if (leaf !== '')
+      io.err.write(`note: JetStream KV clients can list and watch keys only if it has these settings:\n${leaf}`);
     return undefined;
   }
   const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n${leaf}\n${payloadSetting}\n${pingSettings}`;
@@ -83,6 +86,7 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
   const next = ['kvctl up'];
   const leaf = (leafPort ? leafText(leafPort) : '') + (first.jetstreamDefault ? defaultDomainSetting() : '');
   const serverConfig = writeServerConfig(context, portOf(args), leaf);
+  io.err.write(plainJetStreamNote(first));
   if (context.args.output === 'json') await write(io.out, json({ config: configPath, serverConfig, next }));
   else await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`);
 }
@@ -144,6 +148,7 @@ async function create(context: Context, args: Arguments, directory: string): Pro
   const secured = await createSecureDirectory(directory, state, config, how);
   loadConfig(join(directory, fileNames.nodes));
   if (open.length > 0) context.io.err.write(`note: ${openBucketsWords(args, open)}\n`);
+  context.io.err.write(securedJetStreamNote(config, directory));
   return secured;
 }
 

@@ -6,6 +6,7 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { isRingraftError, pause, RingraftError } from '../../../base/index.js';
 import { counted, parseCount } from '../../../base/text/index.js';
+import { loadConfig } from '../../../protocol/config/index.js';
 import {
   type Backend,
   type BootstrappedCluster,
@@ -35,6 +36,7 @@ import { type Arguments, type Command, flag, optionalText } from '../frame/comma
 import type { Context } from '../frame/context.js';
 import { engineLine } from '../parts/engine-line.js';
 import { writeFirstConfig } from '../parts/first-config.js';
+import { localJetStreamSettings, securedJetStreamNote } from '../parts/jetstream-access.js';
 
 const longMs = 3_600_000;
 /** Progress is shown only after this delay, which a normal start does not reach. */
@@ -188,6 +190,7 @@ function startOptions(
     fresh: wanted.fresh,
     isFounded: founded !== undefined,
     backend: topology === 'clustered' ? backend : undefined,
+    addedSettings: isSecured ? undefined : localJetStreamSettings(loadConfig(configPath)),
   };
 }
 
@@ -223,6 +226,9 @@ async function startFresh(
     const servers = brokers.length === 1 ? 'nats-server' : `${brokers.length} nats-servers`;
     context.io.err.write(`starting ${servers} and ${counted(nodes.length, 'node')} ...\n`);
     await untilReadyWithProgress(context, state);
+    const { secureDirectory, configPath } = state;
+    if (secureDirectory !== undefined)
+      context.io.err.write(securedJetStreamNote(loadConfig(configPath), secureDirectory));
     return state;
   } catch (error) {
     // After CONFLICT the running processes were not started by this command, so leave them alone.

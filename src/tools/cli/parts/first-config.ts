@@ -72,14 +72,13 @@ export function firstConfig(
 }
 
 /**
- * Writes a default configuration for a local cluster into its state directory, where the nodes read it. Returns the
- * path. Such a cluster has its own nats-server without JetStream or users, so JetStream KV programs can use it as it is.
+ * Writes a default configuration for a local cluster into its state directory, where the nodes read it. Returns the path.
  */
 export function writeFirstConfig(context: Context, args: Arguments): string {
   const { stateDirectory } = context;
   const path = effectiveConfigOf(stateDirectory);
   mkdirSync(stateDirectory, { recursive: true });
-  const config = { ...firstConfig(context, args, undefined), jetstreamDefault: true, jetstreamManagesBuckets: true };
+  const config = firstConfig(context, args, undefined);
   writeFileSync(path, `${JSON.stringify(config, null, 2)}\n`);
   return path;
 }

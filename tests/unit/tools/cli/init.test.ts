@@ -52,8 +52,20 @@ test('init writes ping settings and max_payload for nats-server, and keeps an ex
   t.is(out.toString(), `wrote ${config}; kvctl up starts the cluster on this machine\n`, 'as in release 0.2');
   t.regex(readFileSync(server, 'utf8'), pings);
   writeFileSync(server, 'port: 1\n');
-  t.like(await kvctl(['init', '-c', config, '--force']), { code: 0, err: `kept ${server} as it is\n` });
+  const { code, err } = await kvctl(['init', '-c', config, '--force']);
+  t.deepEqual([code, err.split('\n')[0]], [0, `kept ${server} as it is`]);
   t.is(readFileSync(server, 'utf8'), 'port: 1\n');
+});
+
+test('init says if JetStream KV clients are not served, and what serves them', async (t) => {
+  const { root, run } = place(t);
+  const plain = async (...argv: string[]) => (await kvctl(['init', '-c', join(root, 'plain.json'), ...argv])).err;
+  t.regex(await plain(), /nodes that you start yourself do not.*--force and --jetstream-default/);
+  const again = await plain('--force', '--jetstream-default');
+  t.regex(again, /^kept .*\nnote: .* only if it has these settings:\nleafnodes \{\n {2}port: 7422\n/);
+  t.notRegex(again, /do not/);
+  t.regex((await run()).err, /JetStream KV clients are not served.*"jetstreamDefault": true.*--refresh/);
+  t.notRegex((await run('--force', '--jetstream-domain', 'store')).err, /not served/);
 });
 
 test('securing a cluster keeps the default JetStream subjects, but does not let applications manage buckets', async (t) => {

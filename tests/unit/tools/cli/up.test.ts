@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { isRingraftError, RingraftError } from '../../../../src/base/index.js';
 import { loadConfig } from '../../../../src/protocol/config/index.js';
+import { localJetStreamSettings } from '../../../../src/tools/cli/parts/jetstream-access.js';
 import {
   checkCounts,
   checkFile,
@@ -235,3 +236,10 @@ test('a changed or different configuration file is refused, with the differences
       'it names the nodes there are by now',
     );
   }));
+
+test('up serves JetStream KV clients unless the configuration has its own settings for them', (t) => {
+  t.deepEqual(localJetStreamSettings({}), { jetstreamDefault: true, jetstreamManagesBuckets: true });
+  t.like(localJetStreamSettings({ jetstreamManagesBuckets: false }), { jetstreamManagesBuckets: false });
+  t.is(localJetStreamSettings({ jetstreamDefault: false }), undefined);
+  t.is(localJetStreamSettings({ jetstreamDomain: 'store' }), undefined);
+});

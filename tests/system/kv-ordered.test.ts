@@ -110,9 +110,12 @@ t.test('settings and labels are kept, and a bucket is sharded unless asked', asy
   await t.rejects(sharded.watch({ resumeFromRevision: 1 }), { code: 10003, message: /is not ordered/ });
   const kv = await kvm.create('kept', { ...labels, ordered: true, markerTTL: 90_000, max_bytes: 100_000, timeout });
   await kv.put('key', 'value');
-  t.same(await kv.status(), {
+  const { streamInfo: _, ...status } = await kv.status();
+  t.same(status, {
     ...{ ...labels, bucket: 'kept', ordered: true, values: 1, size: 8, markerTTL: 90_000, max_bytes: 100_000 },
-    ...{ history: 1, ttl: 0, replicas: 1, maxValueSize: -1 },
+    ...{ history: 1, ttl: 0, replicas: 1, maxValueSize: -1, storage: 'file', compression: false },
+    ...{ placement: { cluster: '', tags: [] }, republish: { src: '', dest: '' } },
+    ...{ backingStore: 'file', maxBucketSize: 100_000, placementCluster: '' },
   });
 
   await kv.destroy();

@@ -16,7 +16,7 @@ import { listedEntry, namedEntry, type Stored } from './entries.js';
 import { isDenied, isMissingKey, refused } from './errors.js';
 import { versionsOf } from './history.js';
 import { Iteration } from './iteration.js';
-import { keyFilter, validateKey } from './keys.js';
+import { keyFilter, NoopKvCodecs, validateKey } from './keys.js';
 import { type KeyRequest, KvCall } from './kv-call.js';
 import { checked, KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf } from './options.js';
 import { orderedHistory, removedKeys } from './ordered-listing.js';
@@ -24,7 +24,7 @@ import { removeAll } from './removal.js';
 import { type Answer, type ApiRequest, oneKeyOf, type Requester, textOf } from './requester.js';
 import { keysOf } from './scanning.js';
 import { submit } from './scheduling.js';
-import type { KV, KvEntry, KvStatus, KvWatchEntry, PurgeResponse, QueuedIterator } from './types.js';
+import type { KvEntry, KvStatus, KvWatchEntry, PurgeResponse, QueuedIterator, Bucket as WholeKv } from './types.js';
 import { WatchRequests } from './watch-requests.js';
 import { beginWatch, type ReceivedChange, resumeWatch, watched } from './watching.js';
 
@@ -60,11 +60,15 @@ function isMarkerTtl(ttl: string | undefined): boolean {
 /** For options where 0 and null mean absent. */
 const unlessZero = (number: number | undefined): number | undefined => Number(number ?? 0) || undefined;
 
-export class Bucket implements KV {
+export class Bucket implements WholeKv {
   private readonly binding: BucketBinding;
 
   constructor(private readonly parts: BucketParts) {
     this.binding = new BucketBinding(parts.asker, parts.name);
+  }
+
+  get bucket(): string {
+    return this.parts.name;
   }
 
   private get isOrdered(): boolean | undefined {
@@ -169,11 +173,46 @@ export class Bucket implements KV {
 
   async delete(key: string, options: OptionsOfCall['delete'] = {}): Promise<void> {
     const { previousSeq } = checked(options, knownKvOptions.delete);
-    return this.remove(key, { previousSeq });
+    return this.removeKeys(key, { previousSeq });
   }
 
   async purge(key: string, options: OptionsOfCall['purge'] = {}): Promise<void> {
-    return this.remove(key, checked(options, knownKvOptions.purge), true);
+    return this.removeKeys(key, checked(options, knownKvOptions.purge), true);
+  }
+
+  remove(key: string): Promise<void> {
+    return this.purge(key);
+  }
+
+  /** The NATS API removes no value without a marker, so in an ordered bucket each purge is followed by a drop of its marker. */
+  async purgeBucket(options: OptionsOfCall['purgeBucket'] = {}): Promise<PurgeResponse> {
+    const root = `$KV.${this.bucket}.`;
+    const { filter: subject = `${root}>` } = checked(options, knownKvOptions.purgeBucket);
+    if (!subject.startsWith(root)) throw refused(`filter must be a subject that begins with ${root}`, 'filter');
+    // The subject has the keys as they are stored.
+    const raw = new Bucket({ ...this.parts, codec: NoopKvCodecs() });
+    const keys = new Set<string>();
+    let purged = 0;
+    for await (const { rawKey } of await raw.history({ key: subject.slice(root.length), headers_only: true })) {
+      keys.add(rawKey);
+      purged++;
+    }
+    await removeAll(keys, async (key) => {
+      const marker = await this.call({
+        operation: 'del',
+        key,
+        options: { [requestHeaders.purge]: true },
+        markers: 'true',
+      });
+      if (this.isOrdered === true) await this.dropVersions(key, revisionOf(marker as Answer) + 1);
+    });
+    return { success: true, purged };
+  }
+
+  /** Resolves with the number of dropped versions. */
+  private async dropVersions(key: string, below: number): Promise<number> {
+    const options = { [markerHeaders.markers]: true, [markerHeaders.dropBelow]: below };
+    return Number(textOf((await this.ask({ operation: 'del', key, options })).data));
   }
 
   async purgeDeletes(olderMillis?: number): Promise<PurgeResponse> {
@@ -187,14 +226,13 @@ export class Bucket implements KV {
     let purged = 0;
     const keys = removedKeys(this.watchRequests(filter, 'outline'), filter, olderMillis ?? usualMarkerAgeMs);
     await removeAll(keys, async ({ key, below }) => {
-      const options = { [markerHeaders.markers]: true, [markerHeaders.dropBelow]: below };
-      const { data } = await this.ask({ operation: 'del', key, options });
-      purged += Number(textOf(data));
+      const dropped = await this.dropVersions(key, below);
+      purged += dropped;
     });
     return { success: true, purged };
   }
 
-  private async remove(key: string, { previousSeq, ttl }: OptionsOfCall['purge'], purge?: true): Promise<void> {
+  private async removeKeys(key: string, { previousSeq, ttl }: OptionsOfCall['purge'], purge?: true): Promise<void> {
     const markers = isMarkerTtl(ttl) ? 'transient' : 'true';
     const options = { [requestHeaders.purge]: purge };
     const expected = unlessZero(previousSeq);
@@ -333,6 +371,9 @@ export class Bucket implements KV {
   status(): Promise<KvStatus> {
     return this.parts.cluster.statusOf(this.parts.name);
   }
+
+  /** A bucket holds nothing that needs closing. */
+  async close(): Promise<void> {}
 
   async destroy(): Promise<boolean> {
     const { cluster, name } = this.parts;

@@ -1,8 +1,9 @@
 /**
- * Cluster-level operations: listing, describing, creating and removing buckets. They need an administrator's
- * permissions, unless NATS has no authorization.
+ * Cluster-level operations: listing, describing, creating and removing buckets. A login for a whole bucket may describe it.
+ * The others need an administrator's permissions, unless NATS has no authorization.
  */
 import {
+  bytesHeader,
   type ClusterMap,
   isPart,
   type ManagerAnswer,
@@ -11,12 +12,14 @@ import {
   managerSubject,
   mapSubject,
   PartJoiner,
+  type SourceDescription,
+  sizesHeader,
   updatesOnlyHeader,
   versionsHeader,
-  withoutEcho,
 } from '../../protocol/wire/index.js';
-import { errorOf, isDenied, refused } from './errors.js';
+import { errorOf, isDenied, isStoreError, refused } from './errors.js';
 import { type Information, type Requester, textOf, usualTimeoutMs } from './requester.js';
+import { type DescribedBucket, statusOf, type Totals } from './status.js';
 import type { KvStatus, NatsMessage } from './types.js';
 import type { Page } from './watch-requests.js';
 
@@ -109,43 +112,50 @@ export class Cluster {
     const buckets = map.buckets.filter(({ isRemoved, merging }) => !isRemoved && merging === undefined);
     const statuses: KvStatus[] = [];
     // One at a time: a node admits only a few counts at once, and answers BUSY to the rest.
-    for (const bucket of buckets) statuses.push(await this.statusIn(map, bucket));
+    for (const bucket of buckets)
+      statuses.push(statusOf({ bucket, replication: map.replication }, await this.totalsOf(bucket)));
     return statuses;
   }
 
-  async statusOf(name: string): Promise<KvStatus> {
-    const map = await this.map();
-    const bucket = map.buckets.find((one) => one.name === name && !one.isRemoved);
+  /** Asks as a watcher of the bucket, and otherwise for the cluster map: nodes up to release 0.3 tell a watcher too little. */
+  async describe(name: string): Promise<DescribedBucket> {
+    const request = { operation: 'watch', bucket: name, key: '>', timeoutMs: this.timeoutMs };
+    let { bucket, replication } = await this.asker.ask({ ...request, options: { 'Kv-Describe': true } }).then(
+      ({ data }): Partial<SourceDescription> => JSON.parse(textOf(data)).description ?? {},
+      (error: unknown): Partial<SourceDescription> => {
+        if (isDenied(error) || isStoreError(error, 'BAD_REQUEST')) return {};
+        throw error;
+      },
+    );
+    if (replication === undefined) {
+      const map = await this.map();
+      bucket = map.buckets.find((one) => one.name === name && !one.isRemoved);
+      replication = map.replication;
+    }
     if (bucket === undefined) throw errorOf({ code: 'NOT_FOUND', message: `there is no bucket ${name}` });
-    return this.statusIn(map, bucket);
+    return { bucket, replication };
   }
 
-  private async totalsOf({ name: bucket, ordered }: MapBucket): Promise<Pick<KvStatus, 'values' | 'size'>> {
+  async statusOf(name: string): Promise<KvStatus> {
+    const described = await this.describe(name);
+    return statusOf(described, await this.totalsOf(described.bucket));
+  }
+
+  private async totalsOf({ name: bucket, ordered }: MapBucket): Promise<Totals> {
     const asked = { bucket, key: '>', timeoutMs: this.timeoutMs };
-    if (ordered !== true)
-      return { values: Number(textOf((await this.asker.ask({ operation: 'count', ...asked })).data)) };
+    if (ordered !== true) {
+      const { data, headers } = await this.asker.ask({
+        operation: 'count',
+        ...asked,
+        options: { [sizesHeader]: true },
+      });
+      return { values: Number(textOf(data)), size: Number(headers.get(bytesHeader)) };
+    }
     const options = { [versionsHeader]: 'outline', [updatesOnlyHeader]: true };
     const { data } = await this.asker.ask({ operation: 'watch', ...asked, options });
     const { sequence } = JSON.parse(textOf(data)) as Page;
     if (sequence === undefined) throw errorOf({ code: 'BUSY', message: `bucket ${bucket} has just been replaced` });
     return { values: sequence.versions, size: sequence.bytes };
-  }
-
-  private async statusIn({ replication }: ClusterMap, bucket: MapBucket): Promise<KvStatus> {
-    const { name, ttlMs, maxValueBytes, history = 1, maxBytes = -1, markerTtlMs = 0, description = '' } = bucket;
-    return {
-      bucket: name,
-      ordered: bucket.ordered === true,
-      description,
-      metadata: { ...withoutEcho(bucket.metadata) },
-      ...(await this.totalsOf(bucket)),
-      markerTTL: markerTtlMs,
-      max_bytes: maxBytes,
-      history,
-      ttl: ttlMs,
-      replicas: replication,
-      maxValueSize: maxValueBytes === 0 ? -1 : maxValueBytes,
-    };
   }
 
   async order(request: BucketCommand, instead: string): Promise<void> {

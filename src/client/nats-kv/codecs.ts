@@ -5,6 +5,7 @@ import { JetStreamApiError, refused } from './errors.js';
 
 export type Payload = Uint8Array | string;
 
+export type KvCodec<T> = { encode(value: T): T; decode(value: T): T };
 /** A key codec must encode each token separately, so that wildcards keep their meaning. */
 export type KvKeyCodec = { encode(key: string): string; decode(key: string): string };
 export type KvPayloadCodec = { encode(value: Payload): Uint8Array; decode(value: Uint8Array): Uint8Array };

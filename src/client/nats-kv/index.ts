@@ -1,9 +1,10 @@
 /** The entry point of `ringraft/kv`: the interface of `@nats-io/kv` on Ringraft buckets. */
-export type { KvCodecs, KvKeyCodec, KvPayloadCodec, Payload } from './codecs.js';
+export type { KvCodec, KvCodecs, KvKeyCodec, KvPayloadCodec, Payload } from './codecs.js';
 export { JetStreamApiError } from './errors.js';
 export { Base64KeyCodec, NoopKvCodecs } from './keys.js';
-export { Kvm } from './kvm.js';
+export { Bucket, Kvm } from './kvm.js';
 export {
+  defaultBucketOpts,
   type KvDeleteOptions,
   type KvmOptions,
   type KvOptions,
@@ -16,6 +17,7 @@ export type {
   JetStreamClient,
   KV,
   KvEntry,
+  KvLimits,
   KvStatus,
   KvWatchEntry,
   Lister,

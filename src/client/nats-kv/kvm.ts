@@ -1,30 +1,14 @@
 /** `Kvm`, the bucket manager, as a drop-in replacement for that of `@nats-io/kv`. */
-import { described, messageOf, warnOnce } from '../../base/index.js';
-import { Bucket } from './bucket.js';
-import { type BucketCommand, Cluster } from './cluster.js';
+import { described, warnOnce } from '../../base/index.js';
+import { Bucket as OpenedBucket } from './bucket.js';
+import { Cluster } from './cluster.js';
 import { textOfName } from './codecs.js';
+import { type BucketOptions, createBucket, namesOtherStream, warnOfOtherSettings } from './creation.js';
 import { isDenied, isStoreError, refused } from './errors.js';
 import { NoopKvCodecs, validateBucket } from './keys.js';
 import { checked, knownKvOptions, type OptionsOfCall } from './options.js';
 import { Requester } from './requester.js';
-import type { JetStreamClient, KV, KvStatus, Lister, NatsConnection } from './types.js';
-
-type BucketOptions = OptionsOfCall['bucket'];
-
-const namesOtherStream = (bucket: string, { streamName }: BucketOptions): boolean =>
-  (streamName ?? `KV_${bucket}`) !== `KV_${bucket}`;
-
-/** Throws for a setting that Ringraft cannot give a new bucket. */
-function checkServed(bucket: string, options: BucketOptions): void {
-  if (namesOtherStream(bucket, options)) throw refused('a bucket of Ringraft has no streamName', 'streamName');
-  for (const name of ['mirror', 'sources', 'republish', 'placement', 'placementCluster'] as const) {
-    if (options[name]) throw refused(`a bucket of Ringraft has no ${name}`, name);
-  }
-  for (const name of ['max_bytes', 'maxBucketSize'] as const) {
-    if ((options[name] ?? 0) > 0 && options.ordered !== true)
-      throw refused(`${name} needs ordered: true, or for a sharded bucket kvctl bucket create --max-bytes`, name);
-  }
-}
+import type { JetStreamClient, KV, KvStatus, Lister, NatsConnection, Bucket as WholeKv } from './types.js';
 
 /** Throws for a wrong name or option. */
 function checkedBucket(givenName: string, given: BucketOptions): { name: string; options: BucketOptions } {
@@ -41,23 +25,6 @@ function connectionOf(given: unknown): NatsConnection {
   const connection = ((given as { readonly nc?: unknown } | undefined)?.nc ?? given) as NatsConnection | undefined;
   if (typeof connection?.request === 'function') return connection;
   throw refused(`Kvm takes a NATS connection or a JetStream client, not ${described(given)}`);
-}
-
-/** If the cluster cannot store the description and metadata, the bucket is created without them, as in release 0.2. */
-async function createLabelled(
-  cluster: Cluster,
-  request: BucketCommand,
-  labels: object,
-  instead: string,
-): Promise<void> {
-  try {
-    await cluster.order({ ...request, ...labels }, instead);
-  } catch (error) {
-    const names = Object.keys(labels);
-    if (names.length === 0 || !(isStoreError(error, 'BAD_REQUEST') || isStoreError(error, 'TOO_LARGE'))) throw error;
-    await cluster.order(request, instead);
-    warnOnce(`bucket ${request.name} was created without its ${names.join(' and ')}: ${messageOf(error)}`);
-  }
 }
 
 export class Kvm {
@@ -78,7 +45,10 @@ export class Kvm {
     return this.bucket(wanted.name, wanted.options);
   }
 
-  /** Opens the bucket with its existing settings, or creates it if it does not exist and NATS permits that. */
+  /**
+   * Creates the bucket if it does not exist and NATS permits that. An existing bucket keeps its settings, and a warning names
+   * those that differ from the options.
+   */
   async create(name: string, options: BucketOptions = {}): Promise<KV> {
     const wanted = checkedBucket(name, options);
     if (wanted.options.bindOnly !== true) await this.makeIfAbsent(wanted.name, wanted.options);
@@ -86,44 +56,31 @@ export class Kvm {
   }
 
   private async makeIfAbsent(name: string, options: BucketOptions): Promise<void> {
-    const timeoutMs = timeoutMsOf(options);
-    if (await this.isThere(name, options)) return;
-    checkServed(name, options);
-    const { ttl, maxValueSize = -1, history, replicas = 1, ordered, markerTTL = 0, description, metadata } = options;
-    const maxBytes = Math.max(options.max_bytes ?? 0, 0) || (options.maxBucketSize ?? 0);
-    const cluster = this.cluster.withTimeout(timeoutMs);
-    const instead = `kvctl bucket create ${name}`;
-    const replication = replicas > 1 ? await cluster.replication(instead) : 1;
-    const request = {
-      op: 'createBucket',
-      name,
-      ...(history ? { history } : {}),
-      ...(ttl ? { ttlMs: ttl } : {}),
-      ...(maxValueSize > 0 ? { maxValueBytes: maxValueSize } : {}),
-      ...(ordered ? { ordered } : {}),
-      ...(ordered && markerTTL > 0 ? { markerTtlMs: markerTTL } : {}),
-      ...(maxBytes > 0 ? { maxBytes } : {}),
-    } as const;
-    const labels = {
-      ...(description ? { description } : {}),
-      ...(metadata && Object.keys(metadata).length > 0 ? { metadata } : {}),
-    };
-    await createLabelled(cluster, request, labels, instead).catch(async (error: unknown) => {
-      // Another client created it first.
-      if (!isStoreError(error, 'CONFLICT')) throw error;
-      if (ordered) await this.isThere(name, options);
-    });
-    if (replicas > replication) {
-      warnOnce(`bucket ${name} has the cluster's replication factor ${replication}, not ${replicas} replicas`);
+    const cluster = this.cluster.withTimeout(timeoutMsOf(options));
+    if (!(await this.isThere(name, options))) {
+      try {
+        return await createBucket(cluster, name, options);
+      } catch (error) {
+        // Another client created it first.
+        if (!isStoreError(error, 'CONFLICT')) throw error;
+        if (options.ordered) await this.isThere(name, options);
+      }
     }
+    await warnOfOtherSettings(cluster, name, options);
   }
 
-  private bucket(name: string, options: BucketOptions): Bucket {
+  private bucket(name: string, options: BucketOptions): KV {
     if (namesOtherStream(name, options))
       warnOnce(`the option streamName is ignored: bucket ${name} is opened by its name`);
     const { codec = NoopKvCodecs() } = options;
     const timeoutMs = timeoutMsOf(options);
-    return new Bucket({ asker: this.asker, cluster: this.cluster.withTimeout(timeoutMs), name, codec, timeoutMs });
+    return new OpenedBucket({
+      asker: this.asker,
+      cluster: this.cluster.withTimeout(timeoutMs),
+      name,
+      codec,
+      timeoutMs,
+    });
   }
 
   /** Throws if the program relies on an order that the existing bucket lacks. */
@@ -156,3 +113,13 @@ export class Kvm {
     };
   }
 }
+
+export type Bucket = WholeKv;
+
+/** The static members of the class `Bucket` of `@nats-io/kv`. */
+export const Bucket = {
+  create: (js: JetStreamClient, name: string, options?: BucketOptions): Promise<KV> =>
+    new Kvm(js).create(name, options),
+  bind: (js: JetStreamClient, name: string, options?: BucketOptions): Promise<KV> => new Kvm(js).open(name, options),
+  [Symbol.hasInstance]: (value: unknown): value is Bucket => value instanceof OpenedBucket,
+};

@@ -21,6 +21,7 @@ import {
 } from '../../base/index.js';
 import { isCodecs, type KvCodecs } from './codecs.js';
 import { JetStreamApiError } from './errors.js';
+import { NoopKvCodecs } from './keys.js';
 
 export const KvWatchInclude = { LastValue: '', AllHistory: 'history', UpdatesOnly: 'updates' } as const;
 export type KvWatchInclude = (typeof KvWatchInclude)[keyof typeof KvWatchInclude];
@@ -49,7 +50,7 @@ const byteLimit = orNull(wholeNumber(-1));
 const revision = headerNumber('a revision, which is a whole number', 0);
 const timeout = orNull(headerNumber('a whole number of milliseconds from 1 on', 1));
 
-/** For a setting whose value is never used, so that its form does not matter. */
+/** For a setting that changes no result, so that its form does not matter. */
 const anySetting = <Value>(): OptionKind<Value> => optionKind('a setting', (value) => !Number.isNaN(value));
 const storage = anySetting<string>();
 const streamSetting = anySetting<unknown>();
@@ -90,15 +91,15 @@ const bucketOptions = {
   replicas: anySetting<number>(),
   description: text,
   metadata: orNull(anObject<Record<string, string>>()),
-  /** Accepted and ignored: every bucket is on disk, which also meets the guarantees of `memory`. */
+  /** Reported in the status, and without effect: every bucket is on disk, which also meets the guarantees of `memory`. */
   storage,
-  /** Accepted and ignored: it changes no result. */
+  /** Reported in the status, and without effect. */
   compression: anySetting<boolean>(),
   /** Accepted and ignored: it only permits stale reads, and every read is linearizable. */
   allow_direct: anySetting<boolean>(),
-  /** For how many milliseconds an ordered bucket shows the marker of an expiry. Other buckets have no markers. */
+  /** For how many milliseconds the marker of an expiry is shown. It makes a new bucket ordered. */
   markerTTL: orNull(wholeNumber(-1)),
-  /** The quota of an ordered bucket; -1 or 0 means no limit. A limit is refused when another bucket is created. */
+  /** The quota in bytes; -1 or 0 means no limit. A limit makes a new bucket ordered, unless `ordered` is false. */
   max_bytes: byteLimit,
   /** Refused when a bucket is created. */
   placement: streamSetting,
@@ -111,7 +112,10 @@ const bucketOptions = {
 };
 
 const ownBucketOptions = {
-  /** Gives a new bucket one sequence of revisions and delete markers, as in JetStream. It then lies in one shard. */
+  /**
+   * Gives a new bucket one sequence of revisions and delete markers, as in JetStream. It then lies in one shard. The default is
+   * true with `max_bytes` or `markerTTL`, and otherwise false.
+   */
   ordered: flag,
 };
 
@@ -139,6 +143,11 @@ const purgeOptions = {
   ...deleteOptions,
   /** In an ordered bucket, any duration makes the marker stay for the bucket's `markerTTL`. Other buckets have no markers. */
   ttl: anySetting<string>(),
+};
+
+const purgeBucketOptions = {
+  /** The subject of the keys to purge, such as `$KV.orders.eu.>`. */
+  filter: optionKinds.text,
 };
 
 const historyOptions = {
@@ -177,6 +186,10 @@ export const knownKvOptions = {
   get: lenientOptions('get', getOptions),
   delete: knownOptions({ ...ignoredBy('delete', ofOtherCalls), ...deleteOptions }),
   purge: knownOptions({ ...ignoredBy('purge', ofOtherCalls), ...purgeOptions }),
+  purgeBucket: knownOptions({
+    ...kindsOfAll(['seq', 'keep'], refused('is not supported: only whole keys are purged')),
+    ...purgeBucketOptions,
+  }),
   purgeDeletes: knownOptions(
     { olderMillis: optionKind<number>('a number', (value) => typeof value === 'number' && !Number.isNaN(value)) },
     'argument',
@@ -206,6 +219,12 @@ export type KvDeleteOptions = AllOf<typeof deleteOptions>;
 export type KvPurgeOptions = AllOf<typeof purgeOptions>;
 export type KvWatchOptions = Writable<ExactOptionsOf<typeof watchOptions>>;
 
+/** The defaults of `@nats-io/kv`, for programs that spread them into their options. */
+export const defaultBucketOpts = (): Partial<KvOptions> => ({
+  ...{ history: 1, replicas: 1, storage: 'file', max_bytes: -1, maxValueSize: -1 },
+  ...{ timeout: 2000, codec: NoopKvCodecs() },
+});
+
 /** What each call takes: every option may be absent or `undefined`. */
 export type OptionsOfCall = {
   readonly Kvm: OptionsOf<typeof kvmOptions>;
@@ -214,6 +233,7 @@ export type OptionsOfCall = {
   readonly get: OptionsOf<typeof getOptions>;
   readonly delete: OptionsOf<typeof deleteOptions>;
   readonly purge: OptionsOf<typeof purgeOptions>;
+  readonly purgeBucket: OptionsOf<typeof purgeBucketOptions>;
   readonly history: OptionsOf<typeof historyOptions>;
   readonly watch: OptionsOf<typeof watchOptions>;
 };

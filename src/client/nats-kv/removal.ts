@@ -1,11 +1,14 @@
-/** A delete with wildcards, or `purgeDeletes`: one request for each key. */
+/** A delete with wildcards, `purgeBucket` or `purgeDeletes`: one request for each key. */
 import { afterEffect, isRingraftError } from '../../base/index.js';
 import { JetStreamApiError } from './errors.js';
 
 const deletionsAtATime = 100;
 
 /** Rejects with the first failure, which says `happened: no` only if no key was removed. */
-export async function removeAll<Key>(keys: AsyncIterable<Key>, remove: (key: Key) => Promise<unknown>): Promise<void> {
+export async function removeAll<Key>(
+  keys: AsyncIterable<Key> | Iterable<Key>,
+  remove: (key: Key) => Promise<unknown>,
+): Promise<void> {
   const failures: unknown[] = [];
   let begun = 0;
   let removing: Promise<unknown>[] = [];

@@ -52,15 +52,9 @@ export type KvWatchEntry = KvEntry & {
   isUpdate: boolean;
 };
 
-export type KvStatus = {
-  bucket: string;
-  ordered: boolean;
+/** The settings of a bucket. */
+export type KvLimits = {
   description: string;
-  metadata: Record<string, string>;
-  /** The number of keys. An ordered bucket counts its retained values and markers. */
-  values: number;
-  /** For an ordered bucket: the bytes of the keys and values of all retained versions. */
-  size?: number;
   /** In milliseconds; 0 if it is not set. */
   markerTTL: number;
   /** The quota in bytes. -1 means no limit. */
@@ -68,9 +62,49 @@ export type KvStatus = {
   history: number;
   /** The bucket's TTL in milliseconds; 0 if keys do not expire. */
   ttl: number;
+  /** As it was requested, or else the cluster's replication factor, which every bucket has. */
   replicas: number;
   /** The maximum size of a value in bytes. -1 means the nodes' limit. */
   maxValueSize: number;
+  /** As it was requested. Every bucket is on disk. */
+  storage: 'file' | 'memory';
+  /** As it was requested. It has no effect. */
+  compression: boolean;
+  /** Always empty. */
+  placement: { cluster: string; tags: string[] };
+  /** Always empty. */
+  republish: { src: string; dest: string };
+};
+
+export type KvStatus = KvLimits & {
+  bucket: string;
+  ordered: boolean;
+  metadata: Record<string, string>;
+  /** The number of keys. An ordered bucket counts its retained values and markers. */
+  values: number;
+  /** The bytes of the keys and of all retained versions. NaN if a node up to release 0.3 has counted a sharded bucket. */
+  size: number;
+  /** The name that `nats` 2 has for `storage`. */
+  backingStore: KvLimits['storage'];
+  /** The name that `nats` 2 has for `max_bytes`. */
+  maxBucketSize: number;
+  /** Always empty. */
+  placementCluster: string;
+  /** The same facts under the names of a JetStream stream. Durations are in nanoseconds. */
+  streamInfo: {
+    config: Pick<KvStatus, 'description' | 'metadata' | 'max_bytes' | 'storage'> & {
+      name: string;
+      subjects: string[];
+      max_msgs_per_subject: number;
+      max_msg_size: number;
+      max_age: number;
+      subject_delete_marker_ttl: number;
+      num_replicas: number;
+      compression: 'none' | 's2';
+    };
+    created: string;
+    state: { messages: number; bytes: number };
+  };
 };
 
 export type QueuedIterator<T> = {
@@ -120,4 +154,16 @@ export type KV = RoKV & {
   purgeDeletes(olderMillis?: number): Promise<PurgeResponse>;
   /** Removes the bucket and all its data, if NATS permits this user to. */
   destroy(): Promise<boolean>;
+};
+
+/** Every opened bucket also has these members, which `@nats-io/kv` has only in its class `Bucket`. */
+export type Bucket = KV & {
+  /** The bucket's name. */
+  readonly bucket: string;
+  /** The same as `purge`. */
+  remove(key: string): Promise<void>;
+  /** Removes keys with their versions and markers, one by one. Unlike in JetStream, watchers are told of each. */
+  purgeBucket(options?: OptionsOfCall['purgeBucket']): Promise<PurgeResponse>;
+  /** Does nothing. */
+  close(): Promise<void>;
 };

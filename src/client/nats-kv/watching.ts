@@ -6,9 +6,10 @@
  * 1. The program sees the changes of a key in order, ending with its newest state. Intermediate states may be skipped,
  *    except those that the history of an ordered bucket retains.
  * 2. If the nodes no longer know which keys were deleted (`reset`), the program still gets the deletions, or an error
- *    that tells it to watch again.
+ *    that tells it to watch again. A watch that did not begin with a listing cannot name keys that it has never
+ *    delivered, and warns of that.
  */
-import { pauseUnlessAborted, resultUnlessAborted, systemClock } from '../../base/index.js';
+import { pauseUnlessAborted, resultUnlessAborted, systemClock, warnOnce } from '../../base/index.js';
 import type { KeyFilter } from '../../protocol/wire/index.js';
 import { bytesOf, type Change, isRetained, operationOf } from './changes.js';
 import type { Stored } from './entries.js';
@@ -31,6 +32,9 @@ function isClosed(error: unknown): boolean {
 /** Whether a retry would fail the same way. All other errors are transient, because nodes and servers come back. */
 const isFinal = (error: unknown): boolean =>
   isDenied(error) || (error instanceof JetStreamApiError && error.status < 500);
+
+const partialResetWarning =
+  'a watch starts over, as after a restore. It began without a listing, so it reports the removal only of keys that it has delivered';
 
 type KnownChange = Change & { readonly key: string };
 
@@ -93,6 +97,8 @@ export type WatchStart = {
   readonly since: string;
   /** The first page of existing entries; undefined if only updates are wanted. */
   readonly first: Page | undefined;
+  /** The program may hold keys that this watch does not deliver. */
+  readonly isPartial: boolean;
 };
 
 /**
@@ -119,15 +125,21 @@ export async function openingPage(
 /** Starts a watch. Once it resolves, no change is missed, however late the program starts reading. */
 export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean): Promise<WatchStart> {
   let page = await openingPage(requests, undefined, isUpdatesOnly);
-  if (!isUpdatesOnly) return { since: page.since, first: page };
+  if (!isUpdatesOnly) return { since: page.since, first: page, isPartial: false };
   while (!page.caughtUp) page = await openingPage(requests, page.since);
-  return { since: page.since, first: undefined };
+  return { since: page.since, first: undefined, isPartial: true };
 }
 
-/** Starts a watch of an ordered bucket at a revision. As in JetStream, one beyond the newest means the next. */
+/**
+ * Starts a watch of an ordered bucket at a revision. As in JetStream, one beyond the newest means the next. A watch from
+ * before a restore starts over, because the restored values have older revisions.
+ */
 export async function resumeWatch(requests: WatchRequests, revision: number): Promise<WatchStart> {
   const page = await openingPage(requests, String(revision - 1));
-  return page.reset === true ? beginWatch(requests, true) : { since: page.since, first: page };
+  if (page.reset === true) return beginWatch(requests, true);
+  const isStale = revision > 1 && revision - 1 <= (page.sequence?.restoredUpTo ?? 0);
+  const first = isStale ? { ...(await openingPage(requests, undefined)), reset: true } : page;
+  return { since: first.since, first, isPartial: revision > 1 };
 }
 
 export const matchingIn = ({ events }: Page, filter: KeyFilter): readonly KnownChange[] =>
@@ -142,7 +154,7 @@ export const receivedOf = (change: KnownChange): Omit<ReceivedChange, 'isUpdate'
 export async function* watched(
   requests: WatchRequests,
   filter: KeyFilter,
-  { since: begunAt, first }: WatchStart,
+  { since: begunAt, first, isPartial }: WatchStart,
   signal: AbortSignal,
   onCaughtUp: () => void,
 ): AsyncGenerator<ReceivedChange> {
@@ -155,6 +167,7 @@ export async function* watched(
     if (page === undefined) return;
     const { caughtUp, reset, sequence } = page;
     if (reset === true) known.reset();
+    if (reset === true && isPartial) warnOnce(partialResetWarning);
     const matching = matchingIn(page, filter);
     for (const change of matching) known.note(change);
     // An update is delivered even if it has expired since, as it would have been a moment earlier.

@@ -41,6 +41,7 @@ export async function describeBucket(client: Client, name: string, nowMs: number
   const head = {
     ...(map.lineage && { cluster: map.lineage.cluster }),
     nowMs,
+    replication: map.replication,
     ...(areLocksHeld(map, nowMs) && { areLocksHeld: true as const }),
   };
   const found = liveBucket(map.buckets, name);

@@ -1,7 +1,15 @@
 /** The `scan` and `count` endpoints. A scan returns one page per request. */
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import { onPassed, resumedAfter, type ScanItem, type ScanOptions, timeLeft } from '../../client/core/index.js';
-import { encodePublicAnswer, fitsHeader } from '../../protocol/wire/index.js';
+import {
+  onPassed,
+  resumedAfter,
+  type ScanItem,
+  type ScanOptions,
+  timeLeft,
+  withSizes,
+} from '../../client/core/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import { bytesHeader, encodePublicAnswer, fitsHeader, sizesHeader } from '../../protocol/wire/index.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { lifetimeFields } from './item-lifetimes.js';
@@ -232,21 +240,44 @@ function pageAnswer(
   return { payload: Buffer.concat([Buffer.from('{"items":['), list, rest]), headers };
 }
 
-export function prepareCount(fields: Fields, bucket: string, form: Form): Work {
+/** Counts the keys, and their stored bytes. Those are NaN if a node of release 0.2 reports no sizes. */
+async function measure({ client }: Serving, bucket: string, options: ScanOptions) {
+  const totals = { count: 0, bytes: 0 };
+  for await (const { key, valueBytes } of client.scan(bucket, { ...options, keysOnly: true, [withSizes]: true })) {
+    totals.count++;
+    totals.bytes += key.length + (valueBytes ?? Number.NaN);
+  }
+  return totals;
+}
+
+export function prepareCount(
+  fields: Fields,
+  bucket: string,
+  form: Form,
+  _prefix: Buffer,
+  headers: BusMessage['headers'],
+): Work {
+  const sizes = headers?.[sizesHeader] ?? 'false';
+  if (sizes !== 'true' && sizes !== 'false') throw badRequest(`header ${sizesHeader} must be true or false`);
   const options = boundsOf(fields);
   const asked = askedSnapshot(fields, options);
   fields.finish();
   const run = async (serving: Serving): Promise<Answer> => {
     const { client, ranges } = serving;
     const level = new ScanLevel();
-    const { count } = await ranges.count(serving, (turn) =>
-      withSnapshot(serving, turn, { bucket, asked }, async (snapshot) => ({
-        count: await client.count(bucket, { ...options, ...snapshot, [timeLeft]: turn.leftMs, onLevel: level.note }),
+    const { count, bytes } = await ranges.count(serving, (turn) =>
+      withSnapshot(serving, turn, { bucket, asked }, async (snapshot) => {
+        const all = { ...options, ...snapshot, [timeLeft]: turn.leftMs, onLevel: level.note };
+        const totals =
+          sizes === 'true'
+            ? await measure(serving, bucket, all)
+            : { count: await client.count(bucket, all), bytes: Number.NaN };
         // A count does not finish a snapshot that a scan is reading.
-        more: asked?.id !== undefined,
-      })),
+        return { ...totals, more: asked?.id !== undefined };
+      }),
     );
-    return keyAnswer(form, { count, ...level.facts }, 'count');
+    const answer = keyAnswer(form, { count, ...level.facts }, 'count');
+    return Number.isNaN(bytes) ? answer : { ...answer, headers: { ...answer.headers, [bytesHeader]: String(bytes) } };
   };
   return { weight: 1, run };
 }

@@ -13,6 +13,7 @@ export * from './codes.js';
 export * from './commands.js';
 export * from './comparisons.js';
 export * from './copy-steps.js';
+export * from './count-sizes.js';
 export * from './disk-speed.js';
 export * from './echoed-settings.js';
 export * from './edits.js';

@@ -42,6 +42,8 @@ export type SourceDescription = {
   readonly cluster?: string;
   /** The current time on the source cluster's wall clock. */
   readonly nowMs: number;
+  /** The cluster's replication factor. Absent up to release 0.3. */
+  readonly replication?: number;
   /** Present while the cluster grants no locks after a forced recovery. */
   readonly areLocksHeld?: true;
   /** Absent: there is no such bucket. */

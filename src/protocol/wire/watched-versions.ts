@@ -46,6 +46,11 @@ export type WatchedSequence = {
   readonly droppedUpTo: number;
   /** Rises whenever versions are removed without a marker. */
   readonly purgeNumber: number;
+  /**
+   * Present if a restore has replaced the bucket. A reader whose last revision is at most this one may hold values that the
+   * bucket no longer has.
+   */
+  readonly restoredUpTo?: number;
   /** The bucket's settings. */
   readonly history: number;
   readonly ttlMs: number;

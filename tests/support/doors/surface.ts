@@ -65,7 +65,7 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
       'client/nats-kv',
       'Bucket',
       [],
-      'create update put get delete purge purgeDeletes keys history watch status destroy',
+      'create update put get delete purge remove purgeBucket purgeDeletes keys history watch status close destroy bucket',
     ],
     ['client/nats-kv', 'Iteration', [], 'stop getProcessed getPending getReceived asyncIterator'],
   ];
@@ -96,7 +96,7 @@ async function descriptions({ direct, admin }: Opened['doors']): Promise<Compari
     // `createBucket` accepts what `buckets` returned.
     ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror', 'description', 'metadata', ...unusedBySdk]],
     ['client/core', namesIn(direct)],
-    ['client/nats-kv', words('filter olderMillis')],
+    ['client/nats-kv', words('filter olderMillis seq keep')],
   ] as const;
   const comparisons: Comparison[] = [];
   for (const [folder, known] of rows) {
@@ -195,7 +195,7 @@ export async function surfaceOf(opened: Opened): Promise<readonly Comparison[]> 
     { what: 'exports of ringraft', known: words(exported), actual: Object.keys(library) },
     {
       what: 'exports of ringraft/kv',
-      known: words('Base64KeyCodec JetStreamApiError Kvm KvWatchInclude NoopKvCodecs'),
+      known: words('Base64KeyCodec Bucket JetStreamApiError Kvm KvWatchInclude NoopKvCodecs defaultBucketOpts'),
       actual: Object.keys(kvLibrary),
     },
     ...classes(opened.doors),

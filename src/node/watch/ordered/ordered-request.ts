@@ -212,6 +212,7 @@ export class OrderedRequest {
       bytes,
       droppedUpTo,
       purgeNumber,
+      ...(this.query.bucket.replaces && { restoredUpTo: head.vanishedAfter }),
       history,
       ttlMs,
       nowMs: wallMs,

@@ -5,7 +5,13 @@
 import type * as current from '@nats-io/kv';
 import type * as older from 'nats';
 import test from '#ava';
-import { Base64KeyCodec, Kvm, type NatsConnection, NoopKvCodecs } from '../../../../src/client/nats-kv/index.js';
+import {
+  Base64KeyCodec,
+  Kvm,
+  type KvStatus,
+  type NatsConnection,
+  NoopKvCodecs,
+} from '../../../../src/client/nats-kv/index.js';
 import type { OptionsOfCall } from '../../../../src/client/nats-kv/options.js';
 import { warningWith } from '../../../support/warnings.js';
 
@@ -21,6 +27,9 @@ type Missing =
   | Undescribed<Parameters<current.KV['purge']>[1] & {}, 'purge'>
   | Undescribed<Parameters<current.KV['history']>[0] & {}, 'history'>
   | Undescribed<current.KvWatchOptions & older.KvWatchOptions, 'watch'>;
+/** Fails to compile when the status of `@nats-io/kv` has a field that ours lacks. It never reports a mirror or sources. */
+const hasEveryField: Exclude<keyof current.KvStatus, keyof KvStatus> extends 'mirror' | 'sources' ? true : never = true;
+void hasEveryField;
 const isComplete: [Missing] extends [never] ? true : Missing = true;
 void isComplete;
 
@@ -101,8 +110,8 @@ test('a wrong argument or option is refused by name, and nothing is sent', async
 test('settings that a new bucket would lack are refused before it is made', async (t) => {
   const { kvm, sent } = scripted({ exists: { error: { code: 'NOT_FOUND', message: 'no bucket' } } });
   for (const options of [
-    { maxBucketSize: 1000 },
-    { max_bytes: 1000 },
+    { mirror: { name: 'other' } },
+    { republish: { src: '>', dest: 'copy.>' } },
     { placementCluster: 'east' },
     { streamName: 'KV_other' },
   ]) {

@@ -199,12 +199,12 @@ test.serial(
   storeScenario({}, async (t, s, program) => {
     s.cluster.network.watch = ({ message }) => message.headers?.[cancelHeader] === undefined;
     let events = 0;
-    const { keys } = await startWatch(s, program, 'sharded', () => pause(systemClock, ++events % 20 === 0 ? 80 : 0));
-    await putEach(s, program, 'sharded', keysOf(150));
+    await startWatch(s, program, 'sharded', () => pause(systemClock, ++events % 5 === 0 ? 300 : 0));
+    const writeForSeconds = () => putEach(s, program, 'sharded', Array<string>(250).fill('web.hot'));
+    await writeForSeconds();
     const held = waitingAt(s, 'n1');
-    await putEach(s, program, 'sharded', keysOf(150, 150));
-    await s.until(() => keys.length === 300, 1000, 'the watcher has every key');
-    t.true(waitingAt(s, 'n1') <= held + 1, `${waitingAt(s, 'n1')} requests after ${held}`);
+    await writeForSeconds();
+    t.true(held > 1 && waitingAt(s, 'n1') <= held + 1, `${waitingAt(s, 'n1')} requests after ${held}`);
   }),
 );
 

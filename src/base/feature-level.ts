@@ -156,6 +156,8 @@ export const featureLevels = {
   callOrder: 16,
   /** The stored outcome of a transaction has a digest of the operations and keys that it belongs to. */
   branchDigests: 16,
+  /** A leader keeps an ordered bucket as it was when a JetStream listing began. */
+  pinnedListings: 16,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

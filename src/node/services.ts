@@ -182,7 +182,7 @@ function startApis(context: Context, watches: Watches, reception: Reception, lea
         reception,
         logger,
         node: { nodeId, map: () => host.maps.current },
-        delivery: { leaf, watches, clock, cluster, maxBytes },
+        delivery: { leaf, watches, clock, cluster, maxBytes, level: () => host.maps.featureLevel },
       })
     : undefined;
   if (jetStream !== undefined) host.counting.push(jetStream);

@@ -49,7 +49,7 @@ export type JetStreamOptions = {
   readonly reception?: Reception;
   /** Without it, the service takes part in no election, and always receives writes. */
   readonly node?: Pick<ElectionParts, 'nodeId' | 'map'>;
-  readonly delivery: Pick<ConsumersParts, 'leaf' | 'watches' | 'clock' | 'cluster' | 'maxBytes'>;
+  readonly delivery: Pick<ConsumersParts, 'leaf' | 'watches' | 'clock' | 'cluster' | 'level' | 'maxBytes'>;
 };
 
 export type JetStreamApi = {

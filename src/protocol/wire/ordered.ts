@@ -60,6 +60,12 @@ export type VersionQuery = HistoryClaim & {
   readonly withoutValues: boolean;
   /** 0 requests only the head. */
   readonly maxCount: number;
+  /**
+   * A unique name for a listing that reads the bucket, including its head, as it was at the listing's first page. That
+   * query has a `retainedUpTo` above the newest revision, and `maxCount` 0 releases the pin. A leader that does not have
+   * the pin reads the current state. Empty or absent: no pin.
+   */
+  readonly pin?: string;
 };
 
 export type KeyVersion = Version & {

@@ -21,6 +21,8 @@ export class ConsumerClient {
   delivered = 0;
   /** The number of further messages that the node has last announced. */
   pending = 0;
+  /** That number at the creation. */
+  announced = 0;
 
   constructor(
     private readonly client: JetStreamClient,
@@ -45,6 +47,7 @@ export class ConsumerClient {
       config,
     });
     this.pending = info.num_pending;
+    this.announced = info.num_pending;
   }
 
   /** Resolves with undefined for a message without an entry, such as a heartbeat. Rejects if the consumer is lost. */

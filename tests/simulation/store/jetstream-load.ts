@@ -138,9 +138,12 @@ export class JetStreamLoad {
     return this.list(new JetStreamView(call, 'keys', filter));
   }
 
-  /** A listing ends when nothing is pending. Concurrent writes can make it longer than its consumer first announced. */
+  /** A listing ends when nothing is pending. Some clients stop after the announced count, and must have every key by then. */
   private async list(view: JetStreamView): Promise<void> {
-    await this.consume(view, ({ pending }) => pending > 0);
+    await this.consume(view, ({ pending, delivered, announced }) => {
+      if (delivered === announced) view.judgeKeys();
+      return pending > 0;
+    });
     view.judgeListing();
   }
 

@@ -5,11 +5,12 @@
  * 2. An ordered bucket's entries come in the order of their revisions, and leave out no version that it retains, also
  *    when a watch resumes. In a sharded bucket, the puts of one key never go back in time.
  * 3. When nothing is pending, each key is shown as it was at some time since the request.
+ * 4. The announced number of entries names every key that has had a value throughout.
  */
 import { KeyChange, Mark } from '../../../src/protocol/wire/index.js';
 import type { KvEntry } from './jetstream-client.js';
 import type { Filter } from './keys.js';
-import { type Call, type Moment, mayHaveExpired, wrongListing } from './reads.js';
+import { type Call, type Moment, mayHaveExpired, wrongListing, wrongValue } from './reads.js';
 import type { Entry } from './sequence.js';
 import { type BucketTruth, describe } from './truth.js';
 
@@ -114,6 +115,17 @@ export class JetStreamView {
         truth.since(key, fromMs).some((one) => mayHaveExpired(site, one));
       const listed = new Map([...this.copy].filter(([key]) => !endsEarly(key)));
       return wrongListing(moment, listed, this.selects) ?? this.missed(truth, this.call.revision);
+    });
+  }
+
+  /** Call when the first consumer has delivered the number of entries that it announced. */
+  judgeKeys(): void {
+    this.call.judge('consumer', (moment) => {
+      for (const key of moment.truth.keys.keys()) {
+        const wrong = this.putRevisions.has(key) ? undefined : wrongValue(moment, key, undefined, this.selects);
+        if (wrong !== undefined) return `within the announced count, ${wrong}`;
+      }
+      return undefined;
     });
   }
 

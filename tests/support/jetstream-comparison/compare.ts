@@ -24,7 +24,7 @@ export type Run = {
 
 const show = (value: unknown): string => JSON.stringify(value);
 
-const difference = (what: string, real: unknown, candidate: unknown): string =>
+export const difference = (what: string, real: unknown, candidate: unknown): string =>
   `${what}\n  JetStream: ${show(real)}\n  candidate: ${show(candidate)}`;
 
 const isError = (answer: unknown): boolean => typeof answer === 'object' && answer !== null && 'error' in answer;

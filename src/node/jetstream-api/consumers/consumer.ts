@@ -19,10 +19,10 @@ import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protoco
 import { statusLineOf } from '../answers.js';
 import { unsendableWords } from '../messages.js';
 import { nanosecondsAt, streamOf, subjectOf, unknownTime } from '../streams.js';
+import type { Source } from './base-source.js';
 import type { Entry } from './entries.js';
 import type { Interest } from './interest.js';
 import type { ConsumerSettings } from './settings.js';
-import type { Source } from './source.js';
 
 export type ConsumerParts = {
   readonly bus: Pick<Bus, 'publish'>;

@@ -11,13 +11,13 @@ import type { RingraftClient } from '../../../client/core/index.js';
 import type { Bus, BusSubscription, LeafPort, MessageStatus } from '../../../protocol/transport/index.js';
 import { Inbox } from '../../../protocol/transport/index.js';
 import { bucketNamePattern, consumerSubject, leafAuthorization, type MapBucket } from '../../../protocol/wire/index.js';
-import { isOrdered } from '../../watch/index.js';
 import { badRequest, noConsumer, noStream, type Refusal, unserved } from '../errors.js';
 import { bucketOf, leaderlessRefusal, onBucket } from '../streams.js';
+import type { Source, SourceParts } from './base-source.js';
 import { Budget } from './budget.js';
 import type { Consumer, ConsumerParts } from './consumer.js';
+import { type ContinuingParts, ContinuingSource } from './continuing-source.js';
 import { Interest, reachesInbox } from './interest.js';
-import { OrderedSource } from './ordered-source.js';
 import { PullConsumer } from './pull.js';
 import { badPull, maxPullRequestBytes } from './pull-request.js';
 import { PushConsumer } from './push.js';
@@ -28,7 +28,6 @@ import {
   type PushSettings,
   settingsOf,
 } from './settings.js';
-import { EntrySource, type Source, type SourceParts } from './source.js';
 import { mayProbe } from './subscriber-probe.js';
 
 export type ConsumersParts = {
@@ -40,8 +39,9 @@ export type ConsumersParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly cluster: string;
+  readonly level?: () => number;
   readonly mayAnswer: (subject: string) => boolean;
-  /** The memory for all listings, and as much again for the pages being delivered. */
+  /** The memory for all listings, as much again for the pages being delivered, and a quarter for the known keys. */
   readonly maxBytes: number;
 };
 
@@ -67,7 +67,7 @@ export class Consumers {
   private readonly missing = new Set<string>();
   private readonly waitingSlots = { free: maxWaitingPulls };
   private readonly link: Pick<ConsumerParts, 'leaf' | 'interest'> | undefined;
-  private readonly budgets: Pick<SourceParts, 'listingBudget' | 'pageBudget'>;
+  private readonly budgets: Pick<ContinuingParts, 'listingBudget' | 'pageBudget' | 'knownKeys'>;
   private readonly inbox: Inbox;
   private opening = 0;
   private warnedMs = -Infinity;
@@ -76,6 +76,7 @@ export class Consumers {
     this.budgets = {
       listingBudget: new Budget(parts.maxBytes, () => this.endOldest('isIdle')),
       pageBudget: new Budget(parts.maxBytes, () => this.endOldest('isStuck')),
+      knownKeys: { members: new Set(), freeBytes: parts.maxBytes / 4 },
     };
     this.inbox = new Inbox(parts.bus, parts.clock);
     this.link = parts.leaf && { leaf: parts.leaf, interest: new Interest(parts.leaf) };
@@ -139,10 +140,7 @@ export class Consumers {
   }
 
   private async open(bucket: MapBucket, settings: ConsumerSettings): Promise<Source> {
-    const parts = { ...this.parts, ...this.budgets };
-    const source = isOrdered(bucket)
-      ? new OrderedSource(parts, bucket, settings)
-      : new EntrySource(parts, bucket, settings);
+    const source = new ContinuingSource({ ...this.parts, ...this.budgets }, bucket, settings);
     this.opening++;
     try {
       await source.open();

@@ -3,12 +3,14 @@
  * order of their revisions. It holds one page, however large the bucket is.
  *
  * Invariants:
- * 1. The listing ends with the first page that reaches the bucket's newest revision. Clients take `pending` 0 for that end,
- *    so the last entry of every earlier page is held back.
- * 2. The first `pending` is 0 only if the listing is empty. It covers the messages that existed at the start, and errs
- *    on the high side: clients also stop after that many messages. Later writes make the listing longer than that.
+ * 1. The listing ends with the first page that reaches its head. Clients take `pending` 0 for that end, so the last entry
+ *    of every earlier page is held back.
+ * 2. The first `pending` is 0 only if the listing is empty, and errs on the high side: clients also stop after that many
+ *    messages.
+ * 3. The listing has the messages of one moment, so that number covers every key. It is one page during which nothing was
+ *    written, or the leader pins the bucket for it. Without the pin, an overwritten key comes at the end instead.
  */
-import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { isRingraftError, RingraftError, supports } from '../../../base/index.js';
 import {
   changeWords,
   type KeyVersion,
@@ -16,37 +18,36 @@ import {
   type VersionPage,
   type VersionQuery,
 } from '../../../protocol/wire/index.js';
-import { type OrderedBucket, positionAfter, retainedVersions, type Selection } from '../../watch/index.js';
-import { headersOf, isMessage, outlinePages, readMs, selectionIn } from '../messages.js';
-import { type Entry, isDeliverable, sizeOf } from './entries.js';
+import { type OrderedBucket, positionAfter, retainedVersions } from '../../watch/index.js';
+import { everyKey, headersOf, isMessage, outlinePages, readMs, selectionIn } from '../messages.js';
+import { BaseSource, pollMs, type Source } from './base-source.js';
+import type { Entry } from './entries.js';
 import type { ConsumerSettings } from './settings.js';
-import { type Source, type SourceParts, warnOfKey } from './source.js';
 
-/** A long poll cannot be cancelled, so it outlives its consumer by up to this time. */
-const pollMs = 10_000;
 const maxCountingMs = 1500;
+/** A restore leaves out more revisions than this. */
+const minLeap = 500_000;
 
-export class OrderedSource implements Source {
-  private readonly selection: Selection;
-  private query: VersionQuery;
+const queryOf = ({ start, startRevision, isHeadersOnly }: ConsumerSettings): VersionQuery => ({
+  ...{ ...retainedVersions, isNewestOnly: start === 'newest', withoutValues: isHeadersOnly },
+  after: start === 'resumed' ? Math.min(Math.max(0, Math.floor(startRevision) - 1), 2 ** 48) : 0,
+  ...(start === 'nothing' && { maxCount: 0 }),
+});
+
+export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
+  private readonly selection = selectionIn(this.settings.filter);
+  private query = queryOf(this.settings);
   /** Entries that were read but not yet returned. */
   private buffer: readonly Entry[] = [];
   private isCaughtUp = false;
   /** The expected number of listed entries that `next` has not returned. */
   private expected = 0;
-  heldBytes = 0;
-  private isClosed = false;
-  private hasWarned = false;
+  /** The listing's moment. A value whose TTL ends later is listed, because its key may be written again in time. */
+  private listedAtMs = 0;
 
-  constructor(
-    private readonly parts: SourceParts,
-    private readonly bucket: OrderedBucket,
-    private readonly settings: ConsumerSettings,
-  ) {
-    const { start, startRevision, filter, isHeadersOnly } = settings;
-    this.selection = selectionIn(filter);
-    const after = start === 'resumed' ? Math.max(0, Math.floor(startRevision) - 1) : 0;
-    this.query = { ...retainedVersions, after, isNewestOnly: start === 'newest', withoutValues: isHeadersOnly };
+  /** The revision up to which the bucket has been read. */
+  get position(): number {
+    return this.query.after;
   }
 
   get pending(): number {
@@ -54,12 +55,12 @@ export class OrderedSource implements Source {
   }
 
   async open(): Promise<void> {
-    const { clock, watches } = this.parts;
+    const { clock } = this.parts;
     const endsMs = clock.nowMs() + readMs;
     const isFromNow = this.settings.start === 'nothing';
-    const asked = { ...this.query, after: Math.min(this.query.after, 2 ** 48), ...(isFromNow && { maxCount: 0 }) };
-    const first = await watches.ordered.read(this.bucket, this.selection, asked, readMs);
-    this.query = { ...this.query, retainedUpTo: first.firstHead };
+    const first = await this.firstPage(endsMs);
+    this.query = { ...this.query, retainedUpTo: first.firstHead, maxCount: retainedVersions.maxCount };
+    this.listedAtMs = first.wallMs;
     // As in JetStream, a start beyond the newest revision means the next one.
     this.take(isFromNow || first.isDiverged ? { ...first, upTo: first.head.revision } : first);
     while (!this.isCaughtUp && this.buffer.length === 0) {
@@ -70,10 +71,42 @@ export class OrderedSource implements Source {
     if (!this.isCaughtUp) this.expected = await this.count(first, Math.min(endsMs, clock.nowMs() + maxCountingMs));
   }
 
+  private async firstPage(endsMs: number): Promise<VersionPage> {
+    const { bus, clock, level, watches } = this.parts;
+    const read = (query = this.query, selection = this.selection): Promise<VersionPage> =>
+      watches.ordered.read(this.bucket, selection, query, endsMs - clock.nowMs());
+    let page = await read();
+    if (page.isDiverged || this.settings.start === 'nothing') return page;
+    const { after } = this.query;
+    if (after > 0 && page.head.vanishedAfter - after >= minLeap) {
+      // A client whose last revision begins a leap may have writes that were lost, so it gets every key again.
+      const next = await read({ ...retainedVersions, after: after - 1, withoutValues: true, maxCount: 1 }, everyKey);
+      if ((next.versions[0]?.revision ?? next.upTo) - after >= minLeap) {
+        this.query = { ...this.query, after: 0, isNewestOnly: true };
+        page = await read();
+      }
+    }
+    if (page.upTo >= page.head.revision || !supports(level?.() ?? 0, 'pinnedListings')) return page;
+    this.query = { ...this.query, pin: bus.newInbox() };
+    return read();
+  }
+
+  /** If this request is lost, the pin ends when it has been idle for long. */
+  private unpin(): void {
+    const { pin, ...query } = this.query;
+    if (pin === undefined) return;
+    this.query = query;
+    this.parts.watches.ordered
+      .read(this.bucket, this.selection, { ...query, pin, maxCount: 0 }, 0)
+      .catch((error: unknown) => {
+        if (!isRingraftError(error)) throw error;
+      });
+  }
+
   private async count({ head }: VersionPage, endsMs: number): Promise<number> {
     const { clock, watches } = this.parts;
     const { start, filter } = this.settings;
-    const atMost = Math.max(start === 'newest' ? head.keys : head.versions, this.buffer.length + 1);
+    const atMost = Math.max(this.query.isNewestOnly ? head.keys : head.versions, this.buffer.length + 1);
     if (start !== 'resumed' && filter.isEverything) return atMost;
     let count = this.buffer.length;
     for await (const page of outlinePages(watches.ordered, this.bucket, this.selection, {
@@ -87,12 +120,11 @@ export class OrderedSource implements Source {
   }
 
   /** A live change is delivered even if it has expired since, as it would have been a moment earlier. */
-  private selected({ versions, wallMs }: VersionPage): readonly KeyVersion[] {
+  private selected({ versions }: VersionPage): readonly KeyVersion[] {
     return versions.filter((version) => {
       const isLive = version.revision > this.query.retainedUpTo;
-      if (isLive ? version.mark === Mark.Hidden : !isMessage(version, this.bucket, wallMs)) return false;
-      const key = version.key.toString();
-      return this.settings.filter.matches(key) && (isDeliverable(key) || this.leaveOut(key));
+      if (isLive ? version.mark === Mark.Hidden : !isMessage(version, this.bucket, this.listedAtMs)) return false;
+      return this.isSelected(version.key.toString());
     });
   }
 
@@ -109,11 +141,12 @@ export class OrderedSource implements Source {
     this.buffer = buffer;
     this.query = { ...this.query, ...positionAfter(page) };
     this.isCaughtUp ||= page.upTo >= page.head.revision;
+    if (this.isCaughtUp) this.unpin();
   }
 
   /** Returns false if the bucket has another history now, or a restore has replaced it. */
   private async fetch(waitMs: number): Promise<boolean> {
-    const { watches, client } = this.parts;
+    const { watches, client, logger } = this.parts;
     const { bucket, selection, query } = this;
     // A listing skips a key that was written again, and the feed may not have that write yet.
     const how = { isFresh: !this.isCaughtUp, waitMs, timeoutMs: readMs };
@@ -121,6 +154,10 @@ export class OrderedSource implements Source {
       if (!isRingraftError(error, 'BUSY') || (await client.bucketNamed(bucket.name)).id === bucket.id) throw error;
     });
     if (!page || page.isDiverged) return false;
+    if (query.pin !== undefined && page.head.revision !== query.retainedUpTo) {
+      logger.warn({ bucket: bucket.name }, 'a JetStream listing has lost its pin, and may be longer than it announced');
+      this.unpin();
+    }
     this.take(page);
     return true;
   }
@@ -144,25 +181,8 @@ export class OrderedSource implements Source {
     return false;
   }
 
-  private leaveOut(key: string): false {
-    if (!this.hasWarned) warnOfKey(this.parts.logger, this.bucket, key);
-    this.hasWarned = true;
-    return false;
-  }
-
-  private hold(entries: readonly Entry[]): void {
-    const { pageBudget } = this.parts;
-    pageBudget.release(this.heldBytes);
-    this.heldBytes = 0;
-    if (this.isClosed) return;
-    pageBudget.charge(sizeOf(entries));
-    this.heldBytes = sizeOf(entries);
-    // The budget may have ended this very consumer to make space.
-    if (this.isClosed) this.hold([]);
-  }
-
-  close(): void {
-    this.isClosed = true;
-    this.hold([]);
+  override close(): void {
+    super.close();
+    this.unpin();
   }
 }

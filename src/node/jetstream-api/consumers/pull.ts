@@ -8,10 +8,10 @@
  */
 import { isRingraftError, type Timer } from '../../../base/index.js';
 import { formatHeaders, type MessageStatus } from '../../../protocol/transport/index.js';
+import type { Source } from './base-source.js';
 import { Consumer, type ConsumerParts, consumerDeleted, graceMs, type Message, statusMessage } from './consumer.js';
 import { type PullRequest, pullRequestOf } from './pull-request.js';
 import type { PullSettings } from './settings.js';
-import type { Source } from './source.js';
 
 export type PullParts = ConsumerParts & {
   /** How many more requests may wait at all consumers of the node. */

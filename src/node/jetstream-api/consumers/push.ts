@@ -4,6 +4,7 @@
  * Invariant: at most two windows of messages are unconfirmed by a client with flow control.
  */
 import type { Timer } from '../../../base/index.js';
+import type { Source } from './base-source.js';
 import {
   Consumer,
   type ConsumerParts,
@@ -15,7 +16,6 @@ import {
   statusMessage,
 } from './consumer.js';
 import type { PushSettings } from './settings.js';
-import type { Source } from './source.js';
 import { mayProbe, SubscriberProbe } from './subscriber-probe.js';
 
 /** A larger message is not kept for `askForRestart`. */
@@ -188,8 +188,9 @@ export class PushConsumer extends Consumer {
   }
 
   protected finish(ending: Ending): void {
-    if (ending === 'lost') this.askForRestart();
     if (ending === 'bucketRemoved') this.send(consumerDeleted);
+    // Clients that ignore that status learn of the removal when they fail to create their next consumer.
+    if (ending !== 'deleted') this.askForRestart();
     this.timer?.cancel();
     this.probe?.stop();
     this.stopListening();

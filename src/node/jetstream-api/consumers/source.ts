@@ -8,47 +8,16 @@
  * 3. The revisions of a key's puts never decrease, and its last state is always returned.
  * 4. Nothing is returned once the bucket's name belongs to another bucket, or to none.
  */
-import {
-  append,
-  type Clock,
-  hasCode,
-  isRingraftError,
-  type Logger,
-  pause,
-  RingraftError,
-  unavailableCodes,
-} from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/core/index.js';
+import { append, hasCode, isRingraftError, pause, RingraftError, unavailableCodes } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import type { RetainedRemovals, Selection, Watches } from '../../watch/index.js';
-import type { Budget } from './budget.js';
+import type { RetainedRemovals } from '../../watch/index.js';
+import { selectionIn } from '../messages.js';
+import { BaseSource, pollMs, type Source } from './base-source.js';
 import { type Entry, entryOf, isDeliverable, type Page, pageBytes, pages, sizeOf } from './entries.js';
 import { Listing } from './listing.js';
-import type { ConsumerSettings } from './settings.js';
-
-export type SourceParts = {
-  readonly client: Pick<RingraftClient, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
-  readonly watches: Pick<Watches, 'answer' | 'removals' | 'ordered'>;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly listingBudget: Budget;
-  /** For the page that each consumer is delivering. */
-  readonly pageBudget: Budget;
-};
-
-/** What a consumer delivers. `EntrySource` documents the members. */
-export type Source = Pick<EntrySource, 'pending' | 'heldBytes' | 'open' | 'next' | 'hasMore' | 'close'>;
-
-export const warnOfKey = (logger: Logger, { name }: MapBucket, key: string): void =>
-  logger.warn(
-    { bucket: name, key: key.slice(0, 200) },
-    'a JetStream consumer leaves out a key that no message can carry',
-  );
 
 /** Clients wait five seconds for the creation of a consumer. */
 const maxListingMs = 4500;
-/** A long poll cannot be cancelled, so it outlives its consumer by up to this time. */
-const pollMs = 10_000;
 const retryMs = 100;
 const historiesAtOnce = 64;
 /** Values may have grown since they were listed, so a page can exceed its size by this many. */
@@ -60,8 +29,8 @@ function falseIfTransient(error: unknown): false {
   return false;
 }
 
-export class EntrySource {
-  private readonly listing: Listing;
+export class EntrySource extends BaseSource<MapBucket> implements Source {
+  private readonly listing = new Listing(this.parts.listingBudget, !this.settings.isHeadersOnly);
   private since: string | undefined;
   /** The keys whose listed entry may be newer than the changes that follow `since`, with its revision. */
   private readonly ahead = new Map<string, number>();
@@ -71,28 +40,13 @@ export class EntrySource {
   private removals: RetainedRemovals | undefined;
   /** Removals that were read, but not yet compared with the current keys. */
   private unchecked: readonly Entry[] | undefined;
-  private readonly selection: Selection;
-  /** What it has charged to the page budget. */
-  heldBytes = 0;
-  private isClosed = false;
-  private hasWarned = false;
+  private readonly selection = selectionIn(this.settings.filter);
   private deadlineMs = 0;
 
-  constructor(
-    private readonly parts: SourceParts,
-    private readonly bucket: MapBucket,
-    private readonly settings: ConsumerSettings,
-  ) {
-    this.listing = new Listing(parts.listingBudget, !settings.isHeadersOnly);
-    this.selection = { prefix: Buffer.from(settings.filter.prefix), isExact: settings.filter.isOneKey };
-  }
-
-  /** The number of listed entries that `next` has not returned. */
   get pending(): number {
     return this.listing.count + this.unread.length;
   }
 
-  /** Builds the listing. The caller must call `close` even if this rejects. */
   async open(): Promise<void> {
     const { start, startRevision } = this.settings;
     if (start === 'resumed') this.removals = this.parts.watches.removals(this.bucket, this.selection);
@@ -135,14 +89,7 @@ export class EntrySource {
   }
 
   private selected(entries: readonly Entry[]): readonly Entry[] {
-    return entries.filter(({ key }) => this.settings.filter.matches(key) && (isDeliverable(key) || this.leaveOut(key)));
-  }
-
-  /** Warns once for each consumer. */
-  private leaveOut(key: string): false {
-    if (!this.hasWarned) warnOfKey(this.parts.logger, this.bucket, key);
-    this.hasWarned = true;
-    return false;
+    return entries.filter(({ key }) => this.isSelected(key));
   }
 
   private async addHistories(): Promise<void> {
@@ -165,10 +112,6 @@ export class EntrySource {
     }
   }
 
-  /**
-   * The next entries, possibly none. Returns undefined if the client must start over, because the watch was reset or the
-   * bucket replaced. After a rejection, the next call continues at the same place.
-   */
   async next(): Promise<readonly Entry[] | undefined> {
     this.hold([]);
     if (!(await this.isSameBucket())) return undefined;
@@ -177,7 +120,6 @@ export class EntrySource {
     return (await this.isSameBucket().catch(falseIfTransient)) ? entries : undefined;
   }
 
-  /** Whether `next` has something to return for the writes that were acknowledged before this call. It takes nothing. */
   async hasMore(): Promise<boolean> {
     if (this.pending > 0 || this.removals !== undefined) return true;
     for (let { since } = this; ; ) {
@@ -200,16 +142,6 @@ export class EntrySource {
   private nextOfPhase(): Promise<readonly Entry[] | undefined> {
     if (this.pending > 0) return this.nextListed();
     return this.removals === undefined ? this.nextChanges() : this.nextRemovals(this.removals);
-  }
-
-  /** Charges the page that the consumer delivers, instead of the last one. Throws BUSY. */
-  private hold(entries: readonly Entry[]): void {
-    const { pageBudget } = this.parts;
-    pageBudget.release(this.heldBytes);
-    this.heldBytes = 0;
-    if (this.isClosed) return;
-    pageBudget.charge(sizeOf(entries));
-    this.heldBytes = sizeOf(entries);
   }
 
   private async nextListed(): Promise<readonly Entry[]> {
@@ -276,9 +208,8 @@ export class EntrySource {
     });
   }
 
-  close(): void {
-    this.isClosed = true;
-    this.hold([]);
+  override close(): void {
+    super.close();
     this.listing.clear();
   }
 }

@@ -77,9 +77,9 @@ export class VersionServer {
   /** `capacity` is the size that a response may have. */
   ask(request: ChangesRequest, query: VersionQuery, capacity: number, done: Done): void {
     const { prefix = emptyBytes, isExact = false, waitMs } = request;
-    const { after, retainedUpTo, isNewestOnly, withoutValues, maxCount } = query;
+    const { after, retainedUpTo, isNewestOnly, withoutValues, maxCount, pin = '' } = query;
     const read = {
-      ...{ after, retainedUpTo, isNewestOnly, withoutValues, maxCount, prefix, isExact },
+      ...{ after, retainedUpTo, isNewestOnly, withoutValues, maxCount, pin, prefix, isExact },
       filter: filterIn(request),
       bucketId: request.bucketId as BucketId,
       maxBytes: Math.min(capacity, maxPageBytes),

@@ -6,6 +6,7 @@
  * 1. A page has every selected version in its range that was retained during the whole read.
  * 2. A version that is left out because it was superseded has a successor at or below the page's `head.revision`.
  * 3. One read examines a bounded number of index entries and bytes, whether or not they match.
+ * 4. A read with a pin sees no write after the pin's head. It leaves out only versions that were trimmed or dropped since.
  */
 import {
   type BucketId,
@@ -38,13 +39,14 @@ import { PipelineWaits } from '../shards/pipeline-waits.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { Reader } from '../values/reader.js';
+import { PinnedBucket, PinnedBuckets } from './pinned-buckets.js';
 import type { RecentVersions } from './recent-versions.js';
 import { bytesOfVersion } from './version-tail.js';
 
 /** `prefix` is a stored key, so it has at least the bucket's own prefix. */
 export type VersionRead = Pick<
   VersionQuery,
-  'after' | 'retainedUpTo' | 'isNewestOnly' | 'withoutValues' | 'maxCount'
+  'after' | 'retainedUpTo' | 'isNewestOnly' | 'withoutValues' | 'maxCount' | 'pin'
 > & {
   readonly bucketId: BucketId;
   readonly prefix: Buffer;
@@ -53,7 +55,8 @@ export type VersionRead = Pick<
   readonly maxBytes: number;
 };
 
-export type FoundVersions = Pick<VersionPage, 'versions' | 'upTo' | 'head' | 'isComplete'>;
+export type FoundVersions = Pick<VersionPage, 'versions' | 'upTo' | 'head' | 'isComplete'> &
+  Partial<Pick<VersionPage, 'firstHead'>>;
 
 export type VersionReaderParts = {
   readonly engine: Engine;
@@ -67,6 +70,9 @@ export type VersionReaderParts = {
 /** An entry of the revision index. `key` is a stored key. */
 type Indexed = { readonly revision: number; readonly key: Buffer };
 
+/** A key's record, or why it is yet to be read: it is large, or it was written after the read's pin. */
+type Fetched = StoredValue | 'large' | 'pinned' | undefined;
+
 const entriesPerRead = 256;
 const maxEntries = 4096;
 const maxReadBytes = 8 * 1024 * 1024;
@@ -74,6 +80,9 @@ const maxReadBytes = 8 * 1024 * 1024;
 const smallBytes = 16 * 1024;
 /** The keys with a prefix are read directly if there are at most this many, instead of searching the index for them. */
 const maxDirectKeys = 256;
+/** A lookup in a pin is slower than one in the current state, and cannot skip a large record. */
+const maxPinnedLookups = 256;
+const pinnedAtOnce = 4;
 
 function selectorOf({ prefix, isExact, filter }: VersionRead): (key: Buffer) => boolean {
   const wanted = userKeyOf(prefix);
@@ -86,10 +95,12 @@ const withoutValue = (version: KeyVersion): KeyVersion => ({ ...version, value: 
 
 export class VersionReader {
   private readonly waits: PipelineWaits;
+  private readonly pins: PinnedBuckets;
   private readonly running = new Set<Promise<unknown>>();
 
   constructor(private readonly parts: VersionReaderParts) {
     this.waits = new PipelineWaits(parts.pipeline);
+    this.pins = new PinnedBuckets(parts.engine, parts.clock);
   }
 
   /** Returns undefined if the engine must be read. From this call on, the bucket's new versions are kept in memory. */
@@ -98,6 +109,7 @@ export class VersionReader {
     const { bucketId, after, retainedUpTo, maxCount } = read;
     const tail = this.parts.recent.tailOf(shard, bucketId, this.parts.clock.nowMs());
     const head = headIn(shard, bucketId);
+    if (maxCount === 0 && read.pin) this.pins.release(read.pin);
     if (maxCount === 0 || after >= head.revision)
       return { versions: [], upTo: Math.min(after, head.revision), head, isComplete: true };
     const found = after < retainedUpTo ? undefined : tail.since(after, selectorOf(read), read);
@@ -121,34 +133,63 @@ export class VersionReader {
   /** Called periodically, to free the memory of buckets that are no longer read. */
   sweep(nowMs: number): void {
     this.parts.recent.sweep(nowMs);
+    this.pins.sweep(nowMs);
   }
 
   /** Resolves once no read uses the engine any more. */
   async stop(): Promise<void> {
     this.waits.stop();
     await Promise.allSettled(this.running);
+    await this.pins.stop();
+  }
+
+  /** Pins the bucket if this is the first read of a listing. */
+  private pinOf(
+    shard: ShardState,
+    { pin: name, bucketId, prefix, retainedUpTo }: VersionRead,
+  ): PinnedBucket | undefined {
+    const { engine, pipeline } = this.parts;
+    const { waits } = this;
+    if (!name) return undefined;
+    const head = headIn(shard, bucketId);
+    let pin = this.pins.get(name);
+    if (pin !== undefined || retainedUpTo <= head.revision || waits.isStopped) return pin;
+    const index = orderRange(ringHash(prefix.subarray(0, orderedPrefixBytes)), bucketId);
+    pin = new PinnedBucket(engine, bucketId, head, index, (action) =>
+      waits.until((end) =>
+        pipeline.whenWrittenAlone(shard, () => {
+          if (!waits.isStopped) action();
+          end();
+        }),
+      ),
+    );
+    this.pins.add(name, pin);
+    return pin;
   }
 
   private async readStored(shard: ShardState, read: VersionRead): Promise<FoundVersions> {
     const { bucketId, maxBytes, maxCount } = read;
-    const last = headIn(shard, bucketId).revision;
+    const pin = this.pinOf(shard, read);
+    const last = (pin?.head ?? headIn(shard, bucketId)).revision;
     const versions: KeyVersion[] = [];
-    const endAt = (upTo: number) => ({ versions, upTo, head: headIn(shard, bucketId), isComplete: false });
-    if (!read.isExact) await this.waits.written(shard);
+    const endAt = (upTo: number): FoundVersions => ({
+      ...{ versions, upTo, head: pin?.head ?? headIn(shard, bucketId), isComplete: false },
+      ...(pin && { firstHead: last }),
+    });
+    if (pin !== undefined) await pin.ready;
+    else if (!read.isExact) await this.waits.written(shard);
     if (this.waits.isStopped) return endAt(read.after);
-    let [bytes, readBytes, examined] = [0, 0, 0];
-    for await (const { entries, upTo, count } of this.entriesOf(read, last)) {
-      const records = await this.recordsOf(
-        bucketId,
-        entries.map(({ key }) => key),
-      );
-      for (const { revision, key } of entries) {
+    let [bytes, readBytes, examined, lookups] = [0, 0, 0, 0];
+    for await (const { entries, upTo, count } of this.entriesOf(read, last, pin)) {
+      const keys = entries.map(({ key }) => key);
+      const records = await this.recordsOf(bucketId, keys, pin);
+      for (const [at, { revision, key }] of entries.entries()) {
         let record = records.get(mapKey(key));
-        if (record === 'large') {
-          if (readBytes > maxReadBytes) return endAt(revision - 1);
-          record = await this.recordOf(bucketId, key);
-          readBytes += record?.encoded.length ?? 0;
-          records.set(mapKey(key), record);
+        while (typeof record === 'string') {
+          if (readBytes > maxReadBytes || lookups >= maxPinnedLookups) return endAt(revision - 1);
+          if (record === 'pinned') lookups += pinnedAtOnce;
+          readBytes += await this.readLate(bucketId, records, keys.slice(at), pin);
+          record = records.get(mapKey(key));
         }
         const version = record && versionIn(shard, read, { revision, key }, record);
         if (version === undefined) continue;
@@ -166,9 +207,10 @@ export class VersionReader {
   private async *entriesOf(
     read: VersionRead,
     last: number,
+    pin: PinnedBucket | undefined,
   ): AsyncGenerator<{ readonly entries: readonly Indexed[]; readonly upTo: number; readonly count: number }> {
     const { bucketId, prefix, after } = read;
-    const direct = await this.entriesByKey(read, last);
+    const direct = await this.entriesByKey(read, last, pin);
     if (direct !== undefined) {
       yield { entries: direct, upTo: last, count: 0 };
       return;
@@ -180,7 +222,8 @@ export class VersionReader {
       entriesPerRead,
       own.length === prefix.length && read.filter === undefined ? read.maxCount : entriesPerRead,
     );
-    for await (const pairs of pages(engine, orderRange(ringHash(own), bucketId, after, last), perRead)) {
+    const range = orderRange(ringHash(own), bucketId, after, last);
+    for await (const pairs of pin?.pages(range, perRead) ?? pages(engine, range, perRead)) {
       await check.check(pairs);
       const entries = pairs
         .filter(([, key]) => isSelected(key))
@@ -190,18 +233,26 @@ export class VersionReader {
   }
 
   /** The entries of one key, or of a few small ones with a prefix. Undefined if the revision index is the cheaper way. */
-  private async entriesByKey(read: VersionRead, last: number): Promise<readonly Indexed[] | undefined> {
+  private async entriesByKey(
+    read: VersionRead,
+    last: number,
+    pin: PinnedBucket | undefined,
+  ): Promise<readonly Indexed[] | undefined> {
     const { bucketId, prefix, isExact, after } = read;
     if (!isExact && (prefix.length === orderedPrefixBytes || last - after <= maxEntries)) return undefined;
     const all = isExact ? [prefix] : await this.keysWith(bucketId, prefix);
     const keys = all?.filter((key) => read.filter?.matches(userKeyOf(key)) !== false);
     if (keys === undefined) return undefined;
-    const records = await this.recordsOf(bucketId, keys);
+    const records = await this.recordsOf(bucketId, keys, pin);
     const entries: Indexed[] = [];
-    for (const key of keys) {
-      const found = records.get(mapKey(key));
-      if (found === 'large' && !isExact) return undefined;
-      const record = found === 'large' ? await this.recordOf(bucketId, key) : found;
+    let readBytes = 0;
+    for (const [at, key] of keys.entries()) {
+      let record = records.get(mapKey(key));
+      while (typeof record === 'string') {
+        if (!isExact && (record === 'large' || readBytes > maxReadBytes)) return undefined;
+        readBytes += await this.readLate(bucketId, records, keys.slice(at), pin);
+        record = records.get(mapKey(key));
+      }
       for (const { revision } of record === undefined ? [] : versionsOf(record))
         if (revision > after && revision <= last) entries.push({ revision, key });
     }
@@ -223,7 +274,8 @@ export class VersionReader {
   private async recordsOf(
     bucketId: BucketId,
     keys: readonly Buffer[],
-  ): Promise<Map<string, StoredValue | 'large' | undefined>> {
+    pin: PinnedBucket | undefined,
+  ): Promise<Map<string, Fetched>> {
     const distinct = [...new Map(keys.map((key) => [mapKey(key), key]))];
     const large = new Set<number>();
     const skipping = { maxBytes: smallBytes, onSkipped: (at: number): void => void large.add(at) };
@@ -232,11 +284,28 @@ export class VersionReader {
       distinct.map(([, key]) => key),
       skipping,
     );
-    return new Map(distinct.map(([name], at) => [name, large.has(at) ? 'large' : found[at]]));
+    return new Map(distinct.map(([name], at) => [name, large.has(at) ? 'large' : asOf(pin, found[at])]));
   }
 
-  private async recordOf(bucketId: BucketId, key: Buffer): Promise<StoredValue | undefined> {
-    return (await this.fetch(bucketId, [key]))[0];
+  /** Reads the record of the first key, which `recordsOf` has left out, and a few more from the pin. Returns their size. */
+  private async readLate(
+    bucketId: BucketId,
+    records: Map<string, Fetched>,
+    keys: readonly Buffer[],
+    pin: PinnedBucket | undefined,
+  ): Promise<number> {
+    const first = keys[0] as Buffer;
+    if (pin === undefined || records.get(mapKey(first)) === 'large') {
+      const [record] = await this.fetch(bucketId, [first]);
+      records.set(mapKey(first), asOf(pin, record));
+      return record?.encoded.length ?? 0;
+    }
+    const wanted = new Map<string, Buffer>();
+    for (const key of keys)
+      if (records.get(mapKey(key)) === 'pinned' && wanted.set(mapKey(key), key).size === pinnedAtOnce) break;
+    const found = await pin.recordsOf([...wanted.values()]);
+    for (const [at, name] of [...wanted.keys()].entries()) records.set(name, found[at]);
+    return found.reduce((sum, record) => sum + (record?.encoded.length ?? 0), 0);
   }
 
   /** Caches nothing, because a listing would displace the values that clients read. */
@@ -251,6 +320,10 @@ export class VersionReader {
     });
   }
 }
+
+/** A record that was not written since the pin is read from the current state, where it may be cached. */
+const asOf = (pin: PinnedBucket | undefined, record: StoredValue | undefined): Fetched =>
+  pin !== undefined && record !== undefined && record.revision > pin.head.revision ? 'pinned' : record;
 
 function headIn(shard: ShardState, bucketId: BucketId): FoundVersions['head'] {
   return { ...(shard.heads.of(bucketId) ?? emptyHead) };

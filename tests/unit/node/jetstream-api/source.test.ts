@@ -40,3 +40,25 @@ test('values that grew after the listing are read a few at a time', async (t) =>
   t.deepEqual(pages.flat(), ['first', ...keys]);
   t.is(Math.max(...pages.map(({ length }) => length)), 32);
 });
+
+test('a source that the budget ends to make space for its own page stays charged with nothing', async (t) => {
+  const bucket = { id: 1, name: 'b' };
+  const entries = [{ op: 'put', key: 'a', revision: 1, value: Buffer.alloc(0), valueBytes: 0 }];
+  const pageBudget: Budget = new Budget(1000, () => {
+    source.close();
+    pageBudget.release(1000);
+    return true;
+  });
+  const parts = {
+    ...{ clock: systemClock, logger: silentLogger, listingBudget: new Budget(1000, () => false), pageBudget },
+    client: { bucketNamed: async () => bucket },
+    watches: { answer: async () => ({ entries, since: 'token', isCaughtUp: true }) },
+  };
+  const config = { ack_policy: 'none', deliver_policy: 'last_per_subject' };
+  const settings = settingsOf('b', { name: undefined, filter: undefined, replyTo: '_INBOX.b' }, config, 'name');
+  const source = new EntrySource(parts as never, bucket as never, settings as never);
+  await source.open();
+  pageBudget.charge(1000);
+  await source.next();
+  t.is(Reflect.get(pageBudget, 'usedBytes'), 0);
+});

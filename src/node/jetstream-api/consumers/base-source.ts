@@ -1,0 +1,84 @@
+/** What the sources of sharded and of ordered buckets share: the selection of keys, and the charge for their page. */
+import type { Clock, Logger } from '../../../base/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
+import type { Bus } from '../../../protocol/transport/index.js';
+import type { MapBucket } from '../../../protocol/wire/index.js';
+import type { Watches } from '../../watch/index.js';
+import type { Budget } from './budget.js';
+import { type Entry, isDeliverable, sizeOf } from './entries.js';
+import type { ConsumerSettings } from './settings.js';
+
+export type SourceParts = {
+  readonly bus: Pick<Bus, 'newInbox'>;
+  readonly client: Pick<RingraftClient, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
+  readonly watches: Pick<Watches, 'answer' | 'removals' | 'ordered'>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** The cluster's feature level. */
+  readonly level?: () => number;
+  readonly listingBudget: Budget;
+  /** For the page that each consumer is delivering. */
+  readonly pageBudget: Budget;
+};
+
+/** What a consumer delivers. */
+export type Source = {
+  /** The number of listed entries that `next` has not returned. */
+  readonly pending: number;
+  /** What it has charged to the page budget. */
+  readonly heldBytes: number;
+  /** Begins the listing. The caller must call `close` even if this rejects. */
+  open(): Promise<void>;
+  /**
+   * The next entries, possibly none. Returns undefined if the reader must start over, because the watch was reset or the
+   * bucket replaced. After a rejection, the next call continues at the same place.
+   */
+  next(): Promise<readonly Entry[] | undefined>;
+  /** Whether `next` has something to return for the writes that were acknowledged before this call. It takes nothing. */
+  hasMore(): Promise<boolean>;
+  close(): void;
+};
+
+/** A long poll cannot be cancelled, so it outlives its consumer by up to this time. */
+export const pollMs = 10_000;
+
+export abstract class BaseSource<Bucket extends MapBucket> {
+  heldBytes = 0;
+  protected isClosed = false;
+  private hasWarned = false;
+
+  constructor(
+    protected readonly parts: SourceParts,
+    protected readonly bucket: Bucket,
+    protected readonly settings: ConsumerSettings,
+  ) {}
+
+  /** Warns of the first key that matches but cannot be delivered. */
+  protected isSelected(key: string): boolean {
+    if (!this.settings.filter.matches(key)) return false;
+    if (isDeliverable(key)) return true;
+    const fields = { bucket: this.bucket.name, key: key.slice(0, 200) };
+    if (!this.hasWarned)
+      this.parts.logger.warn(fields, 'a JetStream consumer leaves out a key that no message can carry');
+    this.hasWarned = true;
+    return false;
+  }
+
+  /** Charges the page that the consumer delivers, instead of the last one. Throws BUSY. */
+  protected hold(entries: readonly Entry[]): void {
+    const { pageBudget } = this.parts;
+    pageBudget.release(this.heldBytes);
+    this.heldBytes = 0;
+    if (this.isClosed) return;
+    const bytes = sizeOf(entries);
+    pageBudget.charge(bytes);
+    // The budget may have ended this very consumer to make space.
+    if (this.isClosed) pageBudget.release(bytes);
+    else this.heldBytes = bytes;
+  }
+
+  close(): void {
+    this.isClosed = true;
+    this.hold([]);
+  }
+}

@@ -1,0 +1,130 @@
+/**
+ * Ordered buckets as they were when a listing began. A write removes the key's earlier version from the engine, and a
+ * listing that had yet to reach that version would lack the key.
+ *
+ * Invariants:
+ * 1. A pin has exactly the versions that its head describes.
+ * 2. Pins keep write buffers and table files, so their number, their idle time and those buffers are bounded.
+ */
+import { type BucketId, type Clock, keyAfter } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import type { BucketHead } from '../../../protocol/wire/index.js';
+import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
+import { dataKey } from '../records/keys.js';
+import { PinnedIterator } from '../records/pinned-iterator.js';
+import { decodeValue, type StoredValue } from '../records/stored-values.js';
+import { PinnedRecords } from '../views/pinned-records.js';
+
+export const maxPins = 256;
+export const maxPinIdleMs = 5 * 60_000;
+/** How far the engine's write buffers may grow while there are pins. */
+export const maxPinnedBufferBytes = 256 * 1024 * 1024;
+
+export class PinnedBucket {
+  private iterators: { readonly index: PinnedIterator; readonly records: PinnedRecords } | undefined;
+  /** Serializes the use of the iterators. A request that timed out may overlap its repetition. */
+  private turn: Promise<unknown>;
+  /** Resolves once the engine has the pinned state, or the store has stopped. */
+  readonly ready: Promise<void>;
+  usedMs = 0;
+
+  /** `whenWritten` calls back while the engine holds exactly the state that `head` describes, or never. */
+  constructor(
+    engine: Engine,
+    readonly bucketId: BucketId,
+    readonly head: BucketHead,
+    index: EngineRange,
+    whenWritten: (action: () => void) => Promise<void>,
+  ) {
+    this.ready = whenWritten(() => {
+      this.iterators = { index: new PinnedIterator(engine, index), records: new PinnedRecords(engine) };
+    });
+    this.turn = this.ready;
+  }
+
+  private inTurn<T>(use: (iterators: NonNullable<PinnedBucket['iterators']>) => Promise<T>): Promise<T> {
+    const result = this.turn.then(() => {
+      if (this.iterators === undefined) throw new Error('the pin was released');
+      return use(this.iterators);
+    });
+    this.turn = result.catch(() => {});
+    return result;
+  }
+
+  /** Yields the entries of the revision index in the range. They are not verified (`PairCheck`). */
+  async *pages({ gte, lt }: EngineRange, perPage: number): AsyncGenerator<readonly EnginePair[]> {
+    for (let from = gte; ; ) {
+      const pairs = await this.inTurn(({ index }) => index.read(from, lt, perPage));
+      if (pairs.length === 0) return;
+      yield pairs;
+      from = keyAfter((pairs.at(-1) as EnginePair)[0]);
+    }
+  }
+
+  /** The stored keys must differ from each other. */
+  async recordsOf(keys: readonly Buffer[]): Promise<readonly (StoredValue | undefined)[]> {
+    const dataKeys = keys.map((key) => dataKey(this.bucketId, ringHash(key), key));
+    const found = await this.inTurn(({ records }) => records.getMany(dataKeys));
+    return found.map((encoded) => encoded && decodeValue(encoded));
+  }
+
+  /** Resolves once the pin no longer uses the engine. */
+  async close(): Promise<void> {
+    await this.inTurn(async ({ index, records }) => {
+      this.iterators = undefined;
+      await Promise.all([index.close(), records.close()]);
+    }).catch(() => {});
+  }
+}
+
+export class PinnedBuckets {
+  /** By the name of their listing, oldest first. */
+  private readonly pins = new Map<string, PinnedBucket>();
+  private readonly closing = new Set<Promise<void>>();
+  private usualBufferBytes = 0;
+
+  constructor(
+    private readonly engine: Pick<Engine, 'memoryUse'>,
+    private readonly clock: Clock,
+  ) {}
+
+  private get bufferBytes(): number {
+    return this.engine.memoryUse?.()?.writeBufferBytes ?? 0;
+  }
+
+  get(name: string): PinnedBucket | undefined {
+    const pin = this.pins.get(name);
+    if (pin !== undefined) pin.usedMs = this.clock.nowMs();
+    return pin;
+  }
+
+  /** At the limit, the pin that has been unused for the longest gives way. */
+  add(name: string, pin: PinnedBucket): void {
+    if (this.pins.size === 0) this.usualBufferBytes = this.bufferBytes;
+    if (this.pins.size >= maxPins)
+      this.release([...this.pins].reduce((one, other) => (other[1].usedMs < one[1].usedMs ? other : one))[0]);
+    pin.usedMs = this.clock.nowMs();
+    this.pins.set(name, pin);
+  }
+
+  release(name: string): void {
+    const closing = this.pins.get(name)?.close();
+    if (closing === undefined) return;
+    this.pins.delete(name);
+    this.closing.add(closing);
+    void closing.then(() => this.closing.delete(closing));
+  }
+
+  /** Called periodically. */
+  sweep(nowMs: number): void {
+    for (const [name, { usedMs }] of this.pins) if (nowMs - usedMs > maxPinIdleMs) this.release(name);
+    if (this.pins.size === 0 || this.bufferBytes <= this.usualBufferBytes + maxPinnedBufferBytes) return;
+    // Many pins may keep the same buffer, so releasing one at a time could be slower than the writes.
+    for (const name of [...this.pins.keys()].slice(0, Math.ceil(this.pins.size / 2))) this.release(name);
+  }
+
+  async stop(): Promise<void> {
+    for (const name of this.pins.keys()) this.release(name);
+    await Promise.all(this.closing);
+  }
+}

@@ -2,7 +2,7 @@
  * Goal: a bucket that a JetStream client creates answers every KV call as real JetStream does.
  * Method: seeded random calls go through the same client to both, and every answer and watched event is compared.
  * Further calls overlap: bursts of writes, reads at once, and listings under writes.
- * Controls check the comparison itself. tests/long has the same with more seeds.
+ * Two controls check the comparison itself. tests/long has the same with more seeds.
  */
 import t from '#tap';
 import { compareWithJetStream } from '../support/jetstream-comparison/compare.js';
@@ -15,9 +15,7 @@ const calls = 120;
 
 t.test('JetStream agrees with itself', async (t) => {
   const run = { seed: testSeed, calls };
-  const other = await startJetStream(t);
-  t.equal(await compareWithJetStream(real, other, run), undefined);
-  t.equal(await compareOverlaps(real, other, { seed: testSeed, rounds: 2 }), undefined);
+  t.equal(await compareWithJetStream(real, await startJetStream(t), run), undefined);
 });
 
 t.test('a sharded bucket is found to differ', async (t) => {

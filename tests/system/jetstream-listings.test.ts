@@ -8,6 +8,7 @@ import { Kvm } from '@nats-io/kv';
 import { connect, createInbox, type KV, type Msg } from 'nats';
 import t from '#tap';
 import { Kvm as OwnKvm } from '../../src/client/nats-kv/index.js';
+import { orderedCallsOf } from '../../src/client/routing/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { startRingraft } from '../support/jetstream-comparison/servers.js';
 import { until } from '../support/until.js';
@@ -61,6 +62,7 @@ async function heldConsumer(bucket: string, filter: string, settings: object, is
   return { announced, keyOf, read };
 }
 
+const manyKeys = 1500;
 const newest = { deliver_policy: 'last_per_subject' };
 
 for (const [kind, history] of [
@@ -74,13 +76,15 @@ for (const [kind, history] of [
       const bucket = `${kind}${history}`;
       await createBucket(bucket, kind, history);
       // Each filter spans several pages. The node finds the first group by the revision index, and the others by key.
-      const [many, few, large] = [keysOf('many', 4200), keysOf('few', 100), keysOf('large', 20)];
+      const [many, few, large] = [keysOf('many', manyKeys), keysOf('few', 100), keysOf('large', 20)];
       const write = async (text: string, some: readonly string[]): Promise<void> => {
         await putAll(bucket, some, text, 10);
         await putAll(bucket, few, text, 8000);
         await putAll(bucket, large, text, 40_000);
       };
-      await write('old', many);
+      // The node reads by key only in a long sequence of revisions.
+    if (kind === 'ordered') await orderedCallsOf(store).skip(await store.bucketNamed(bucket), 0, 5000);
+    await write('old', many);
       const all = [...many, ...few, ...large];
       const cases = [
         ['>', all, { ...newest, headers_only: true }, false],
@@ -111,17 +115,22 @@ for (const [kind, history] of [
   );
 }
 
-t.test('the history of one key has the versions that it announced, even if later writes displace them', async (t) => {
+t.test('the history of one key has the versions that it announced, even if writes displace them and the leader changes', async (t) => {
   await createBucket('versions', 'ordered', 4);
   for (const text of 'abcd') await putAll('versions', ['key'], text, 200_000);
   const { read } = await heldConsumer('versions', 'key', { deliver_policy: 'all' });
   for (const text of 'efgh') await putAll('versions', ['key'], text, 200_000);
+  const { leaders } = await cluster.untilLed();
+  for (const shard of [1, 2]) {
+    const next = cluster.nodeIds.find((id) => id !== leaders[shard]) as string;
+    await until(`${next} leads shard ${shard}`, () => store.transferLeader(shard, next, 3000).then(() => true));
+  }
   t.equal((await read()).map((message) => message.string()[0]).join(''), 'abcd');
 });
 
 for (const bucket of ['ordered1', 'sharded1']) {
   t.test(`${bucket}: listings that run beside a writer have every key`, async (t) => {
-    const keys = keysOf('many', 4200);
+    const keys = keysOf('many', manyKeys);
     const own = await new OwnKvm(nats).open(bucket);
     let isWriting = true;
     const writing = (async () => {

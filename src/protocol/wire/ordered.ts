@@ -1,4 +1,5 @@
 /** Reads of an ordered bucket in the order of its revisions. They travel in the change feed between nodes (`changes.ts`). */
+import type { NodeId } from '../../base/index.js';
 import { decodeRestored } from './backups.js';
 import { KeyChange } from './key-change.js';
 import type { Mark, Version } from './versions.js';
@@ -66,6 +67,8 @@ export type VersionQuery = HistoryClaim & {
    * the pin reads the current state. Empty or absent: no pin.
    */
   readonly pin?: string;
+  /** Not sent. The node that has the pin, which is asked even if it has lost the leadership. */
+  readonly pinnedAt?: NodeId | undefined;
 };
 
 export type KeyVersion = Version & {
@@ -100,6 +103,8 @@ export type VersionPage = HistoryClaim & {
   readonly isDiverged: boolean;
   /** The leader's wall clock. */
   readonly wallMs: number;
+  /** Not sent. The node that has served a query with a pin. */
+  readonly node?: NodeId;
 };
 
 /** The value of a `Replay` that carries no version is only the revision that the bucket skips to. */

@@ -9,6 +9,7 @@ import { OrderedSource } from '../../../src/node/jetstream-api/consumers/ordered
 import { EntrySource } from '../../../src/node/jetstream-api/consumers/source.js';
 import { JetStreamService } from '../../../src/node/jetstream-api/service.js';
 import { QueueSubscriptions } from '../../../src/node/reception/queue-subscriptions.js';
+import { VersionReader } from '../../../src/storage/state-machine/ordered/version-reader.js';
 import { ReceiverState } from '../../../src/storage/state-machine/shards/receiver-state.js';
 
 /** A JetStream write is executed without its expected revision. */
@@ -27,6 +28,11 @@ function consumerResumesLate(): void {
     if (this['settings'].start === 'resumed') this['query'] = { ...this['query'], after: this['query'].after + 1 };
     return open.call(this);
   };
+}
+
+/** The leader pins no bucket, so a key that is overwritten during a listing comes after the announced count. */
+function listingUnpinned(): void {
+  VersionReader.prototype['pinOf'] = () => undefined;
 }
 
 /** A consumer of a sharded bucket delivers only the puts among the changes. */
@@ -91,6 +97,7 @@ export const apiMutants = {
   'former-receiver-writes': formerReceiverWrites,
   'burst-reordered': burstReordered,
   'expected-sequence-ignored': expectedSequenceIgnored,
+  'listing-unpinned': listingUnpinned,
   'consumer-resumes-late': consumerResumesLate,
   'consumer-omits-removals': consumerOmitsRemovals,
   'batch-results-in-call-order': batchResultsInCallOrder,

@@ -88,16 +88,18 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
     }
     if (page.upTo >= page.head.revision || !supports(level?.() ?? 0, 'pinnedListings')) return page;
     this.query = { ...this.query, pin: bus.newInbox() };
-    return read();
+    page = await read();
+    this.query = { ...this.query, pinnedAt: page.node };
+    return page;
   }
 
   /** If this request is lost, the pin ends when it has been idle for long. */
   private unpin(): void {
-    const { pin, ...query } = this.query;
+    const { pin, pinnedAt, ...query } = this.query;
     if (pin === undefined) return;
     this.query = query;
     this.parts.watches.ordered
-      .read(this.bucket, this.selection, { ...query, pin, maxCount: 0 }, 0)
+      .read(this.bucket, this.selection, { ...query, pin, pinnedAt, maxCount: 0 }, 0)
       .catch((error: unknown) => {
         if (!isRingraftError(error)) throw error;
       });
@@ -154,7 +156,7 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
       if (!isRingraftError(error, 'BUSY') || (await client.bucketNamed(bucket.name)).id === bucket.id) throw error;
     });
     if (!page || page.isDiverged) return false;
-    if (query.pin !== undefined && page.head.revision !== query.retainedUpTo) {
+    if (query.pin !== undefined && (page.node !== query.pinnedAt || page.head.revision !== query.retainedUpTo)) {
       logger.warn({ bucket: bucket.name }, 'a JetStream listing has lost its pin, and may be longer than it announced');
       this.unpin();
     }

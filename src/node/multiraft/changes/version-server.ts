@@ -6,6 +6,7 @@
  * 2. A reader is told that its history has diverged only by a leader that has confirmed its leadership since the request.
  * 3. A request that the node has no capacity for gets a response without a page. The sender retries after a pause.
  * 4. A value that no message can carry is left out (`lacksValue`).
+ * 5. A former leader serves only the listings that it has pinned. Their versions are committed, and never change.
  */
 import {
   type BucketId,
@@ -87,17 +88,18 @@ export class VersionServer {
     const dueMs = this.parts.clock.nowMs() + Math.min(waitMs, maxWaitMs);
     const asked = { shardId: request.shards[0] as ShardId, query, read, dueMs, done };
     if (!isOrderedKey(prefix) || this.groupOf(asked) === undefined) this.redirect(asked);
-    else if (!request.isFresh && this.isProven(asked)) this.serve(asked);
+    else if ((!request.isFresh || this.parts.store.versions.hasPin(pin)) && this.isProven(asked)) this.serve(asked);
     else this.parts.confirm(asked.shardId, (isLed) => (isLed ? this.serve(asked) : this.redirect(asked)));
   }
 
   /** Undefined if the bucket is not in a shard that is led here. The sender learns of its removal from the cluster map. */
   private groupOf({ shardId, read }: Asked): Group | undefined {
-    const { store, ledGroup } = this.parts;
+    const { store, groups, ledGroup } = this.parts;
     const arc = store.places.arcOf(shardId);
     const position = ringHash(read.prefix);
     const isHere = arc !== undefined && position >= arc.start && position < arc.end;
-    return isHere && !store.isDropped(read.bucketId) ? ledGroup(shardId) : undefined;
+    if (!isHere || store.isDropped(read.bucketId)) return undefined;
+    return store.versions.hasPin(read.pin) ? groups.get(shardId) : ledGroup(shardId);
   }
 
   private isProven({ shardId, query, read }: Asked): boolean {

@@ -50,13 +50,15 @@ export class VersionRequests {
   ): Promise<VersionPage | undefined> {
     const { leaders, questions } = this.parts;
     const shardId = this.shardOf(bucket);
-    const node = leaders.of(shardId);
+    const node = versions.pinnedAt ?? leaders.of(shardId);
     if (node === undefined) return undefined;
     const answer = await questions.ask(node, {
       ...{ shards: [shardId], since: [], waitMs, isFresh: waitMs === 0, removals: false, isOver: false, versions },
       ...{ bucketId: bucket.id, prefix: storedKeyIn(bucket, selection.prefix), isExact: selection.isExact },
       ...(selection.filter && { filter: selection.filter.text }),
     });
+    if (versions.pin && answer?.versions) answer.versions = { ...answer.versions, node };
+    if (versions.pinnedAt !== undefined) return answer?.versions ?? undefined;
     if (answer?.versions) leaders.noteRight(shardId, node);
     else if (answer === undefined || answer.notLed.length > 0)
       leaders.noteWrong(shardId, node, (answer?.leaders[0] || undefined) as NodeId | undefined);
@@ -74,9 +76,10 @@ export class VersionRequests {
     if (selection.prefix.length > maxPrefixBytes)
       throw new RingraftError('TOO_LARGE', `a key or a filter has at most ${maxPrefixBytes} bytes`);
     const endsMs = clock.nowMs() + timeoutMs;
-    for (;;) {
+    for (let attempt = 0; ; attempt++) {
       check(bucket);
-      const page = await this.ask(bucket, selection, query);
+      // The node that has the pin may be gone, or only busy.
+      const page = await this.ask(bucket, selection, attempt < 2 ? query : { ...query, pinnedAt: undefined });
       if (page !== undefined) return page;
       if (clock.nowMs() + retryMs >= endsMs)
         throw new RingraftError('NO_LEADER', `the shard of bucket ${bucket.name} has no leader, or that is overloaded`);

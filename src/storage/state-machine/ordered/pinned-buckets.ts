@@ -10,6 +10,7 @@ import { type BucketId, type Clock, keyAfter } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { BucketHead } from '../../../protocol/wire/index.js';
 import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
+import { readAllSoundly } from '../records/isolated-reads.js';
 import { dataKey } from '../records/keys.js';
 import { PinnedIterator } from '../records/pinned-iterator.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
@@ -30,7 +31,7 @@ export class PinnedBucket {
 
   /** `whenWritten` calls back while the engine holds exactly the state that `head` describes, or never. */
   constructor(
-    engine: Engine,
+    private readonly engine: Engine,
     readonly bucketId: BucketId,
     readonly head: BucketHead,
     index: EngineRange,
@@ -51,11 +52,13 @@ export class PinnedBucket {
     return result;
   }
 
-  /** Yields the entries of the revision index in the range. They are not verified (`PairCheck`). */
+  /** Yields the entries of the revision index in the range. Rejects with CORRUPT. */
   async *pages({ gte, lt }: EngineRange, perPage: number): AsyncGenerator<readonly EnginePair[]> {
     for (let from = gte; ; ) {
       const pairs = await this.inTurn(({ index }) => index.read(from, lt, perPage));
       if (pairs.length === 0) return;
+      // Only lookups verify the engine's blocks. `PairCheck` would also examine each entry that a write has removed since.
+      await readAllSoundly(this.engine, pairs.map(([key]) => key));
       yield pairs;
       from = keyAfter((pairs.at(-1) as EnginePair)[0]);
     }

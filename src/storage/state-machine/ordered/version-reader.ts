@@ -80,8 +80,8 @@ const maxReadBytes = 8 * 1024 * 1024;
 const smallBytes = 16 * 1024;
 /** The keys with a prefix are read directly if there are at most this many, instead of searching the index for them. */
 const maxDirectKeys = 256;
-/** A lookup in a pin is slower than one in the current state, and cannot skip a large record. */
-const maxPinnedLookups = 256;
+/** Lookups in a pin are slow, and cannot skip a large record. A read that makes them ends before its request times out. */
+const maxPinnedMs = 200;
 const pinnedAtOnce = 4;
 
 function selectorOf({ prefix, isExact, filter }: VersionRead): (key: Buffer) => boolean {
@@ -123,6 +123,10 @@ export class VersionReader {
     const reading = this.readStored(this.parts.shardOf(shardId), read).finally(() => this.running.delete(reading));
     this.running.add(reading);
     return reading;
+  }
+
+  hasPin(name: string | undefined): boolean {
+    return this.pins.get(name ?? '') !== undefined;
   }
 
   /** A live view. */
@@ -179,15 +183,17 @@ export class VersionReader {
     if (pin !== undefined) await pin.ready;
     else if (!read.isExact) await this.waits.written(shard);
     if (this.waits.isStopped) return endAt(read.after);
-    let [bytes, readBytes, examined, lookups] = [0, 0, 0, 0];
+    const { clock } = this.parts;
+    const endsMs = pin === undefined ? Number.POSITIVE_INFINITY : clock.nowMs() + maxPinnedMs;
+    const isSpent = (): boolean => readBytes > maxReadBytes || (readBytes > 0 && clock.nowMs() > endsMs);
+    let [bytes, readBytes, examined] = [0, 0, 0];
     for await (const { entries, upTo, count } of this.entriesOf(read, last, pin)) {
       const keys = entries.map(({ key }) => key);
       const records = await this.recordsOf(bucketId, keys, pin);
       for (const [at, { revision, key }] of entries.entries()) {
         let record = records.get(mapKey(key));
+        if (typeof record === 'string' && isSpent()) return endAt(revision - 1);
         while (typeof record === 'string') {
-          if (readBytes > maxReadBytes || lookups >= maxPinnedLookups) return endAt(revision - 1);
-          if (record === 'pinned') lookups += pinnedAtOnce;
           readBytes += await this.readLate(bucketId, records, keys.slice(at), pin);
           record = records.get(mapKey(key));
         }
@@ -224,7 +230,7 @@ export class VersionReader {
     );
     const range = orderRange(ringHash(own), bucketId, after, last);
     for await (const pairs of pin?.pages(range, perRead) ?? pages(engine, range, perRead)) {
-      await check.check(pairs);
+      if (pin === undefined) await check.check(pairs);
       const entries = pairs
         .filter(([, key]) => isSelected(key))
         .map(([entry, key]) => ({ revision: revisionOfOrderKey(entry), key: Buffer.concat([own, key]) }));

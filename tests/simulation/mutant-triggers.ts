@@ -153,7 +153,7 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'former-receiver-writes': store('jetstream', ['write-order'], 'pause'),
   'burst-reordered': store('jetstream', ['write-order'], 'loss,transfer'),
   'expected-sequence-ignored': store('jetstream', ['write']),
-  'listing-unpinned': store('jetstream,ordered,history', ['consumer']),
+  'count-too-low': store('jetstream,ordered,history', ['consumer']),
   'consumer-resumes-late': store('jetstream,ordered,history', ['consumer']),
   'consumer-omits-removals': store('jetstream', ['consumer']),
   'batch-results-in-call-order': store('batching', ['read', 'write']),

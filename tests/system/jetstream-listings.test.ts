@@ -83,8 +83,8 @@ for (const [kind, history] of [
         await putAll(bucket, large, text, 40_000);
       };
       // The node reads by key only in a long sequence of revisions.
-    if (kind === 'ordered') await orderedCallsOf(store).skip(await store.bucketNamed(bucket), 0, 5000);
-    await write('old', many);
+      if (kind === 'ordered') await orderedCallsOf(store).skip(await store.bucketNamed(bucket), 0, 5000);
+      await write('old', many);
       const all = [...many, ...few, ...large];
       const cases = [
         ['>', all, { ...newest, headers_only: true }, false],
@@ -115,18 +115,21 @@ for (const [kind, history] of [
   );
 }
 
-t.test('the history of one key has the versions that it announced, even if writes displace them and the leader changes', async (t) => {
-  await createBucket('versions', 'ordered', 4);
-  for (const text of 'abcd') await putAll('versions', ['key'], text, 200_000);
-  const { read } = await heldConsumer('versions', 'key', { deliver_policy: 'all' });
-  for (const text of 'efgh') await putAll('versions', ['key'], text, 200_000);
-  const { leaders } = await cluster.untilLed();
-  for (const shard of [1, 2]) {
-    const next = cluster.nodeIds.find((id) => id !== leaders[shard]) as string;
-    await until(`${next} leads shard ${shard}`, () => store.transferLeader(shard, next, 3000).then(() => true));
-  }
-  t.equal((await read()).map((message) => message.string()[0]).join(''), 'abcd');
-});
+t.test(
+  'the history of one key has the versions that it announced, even if writes displace them and the leader changes',
+  async (t) => {
+    await createBucket('versions', 'ordered', 4);
+    for (const text of 'abcd') await putAll('versions', ['key'], text, 200_000);
+    const { read } = await heldConsumer('versions', 'key', { deliver_policy: 'all' });
+    for (const text of 'efgh') await putAll('versions', ['key'], text, 200_000);
+    const { leaders } = await cluster.untilLed();
+    for (const shard of [1, 2]) {
+      const next = cluster.nodeIds.find((id) => id !== leaders[shard]) as string;
+      await until(`${next} leads shard ${shard}`, () => store.transferLeader(shard, next, 3000).then(() => true));
+    }
+    t.equal((await read()).map((message) => message.string()[0]).join(''), 'abcd');
+  },
+);
 
 for (const bucket of ['ordered1', 'sharded1']) {
   t.test(`${bucket}: listings that run beside a writer have every key`, async (t) => {

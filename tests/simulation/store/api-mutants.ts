@@ -5,11 +5,11 @@ import { Attempts } from '../../../src/client/api/attempts.js';
 import { AutoBatcher } from '../../../src/client/api/auto-batcher.js';
 import { Exchange } from '../../../src/client/api/exchange.js';
 import type { PendingRequest } from '../../../src/client/api/pending-request.js';
+import { Consumers } from '../../../src/node/jetstream-api/consumers/consumers.js';
 import { OrderedSource } from '../../../src/node/jetstream-api/consumers/ordered-source.js';
 import { EntrySource } from '../../../src/node/jetstream-api/consumers/source.js';
 import { JetStreamService } from '../../../src/node/jetstream-api/service.js';
 import { QueueSubscriptions } from '../../../src/node/reception/queue-subscriptions.js';
-import { VersionReader } from '../../../src/storage/state-machine/ordered/version-reader.js';
 import { ReceiverState } from '../../../src/storage/state-machine/shards/receiver-state.js';
 
 /** A JetStream write is executed without its expected revision. */
@@ -30,9 +30,13 @@ function consumerResumesLate(): void {
   };
 }
 
-/** The leader pins no bucket, so a key that is overwritten during a listing comes after the announced count. */
-function listingUnpinned(): void {
-  VersionReader.prototype['pinOf'] = () => undefined;
+/** A new consumer announces one entry too few. */
+function countTooLow(): void {
+  const add = Consumers.prototype['add'];
+  Consumers.prototype['add'] = function (this: Consumers, ...given) {
+    const info = add.apply(this, given) as { readonly num_pending: number };
+    return { ...info, num_pending: info.num_pending - Number(info.num_pending > 1) };
+  };
 }
 
 /** A consumer of a sharded bucket delivers only the puts among the changes. */
@@ -97,7 +101,7 @@ export const apiMutants = {
   'former-receiver-writes': formerReceiverWrites,
   'burst-reordered': burstReordered,
   'expected-sequence-ignored': expectedSequenceIgnored,
-  'listing-unpinned': listingUnpinned,
+  'count-too-low': countTooLow,
   'consumer-resumes-late': consumerResumesLate,
   'consumer-omits-removals': consumerOmitsRemovals,
   'batch-results-in-call-order': batchResultsInCallOrder,

@@ -290,6 +290,14 @@ export const featureCases: LimitCases = {
     file: 'tests/unit/node/jetstream-api/consumers.test.ts',
     title: 'a stalled consumer gives way',
   },
+  'pinned listings of ordered buckets': {
+    file: 'tests/unit/storage/state-machine/pinned-buckets.test.ts',
+    title: 'pins end when there are too many',
+  },
+  'keys that JetStream consumers remember for a restore': {
+    file: 'tests/unit/node/jetstream-api/known-keys.test.ts',
+    title: 'the consumer with the most keys forgets them',
+  },
   'waiting pull requests': { file: 'tests/unit/node/jetstream-api/pull.test.ts', title: 'and 16,384 at a node' },
   'buckets ever created': { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: 'and 65,534 in a life' },
   shards: {

@@ -58,7 +58,10 @@ export class PinnedBucket {
       const pairs = await this.inTurn(({ index }) => index.read(from, lt, perPage));
       if (pairs.length === 0) return;
       // Only lookups verify the engine's blocks. `PairCheck` would also examine each entry that a write has removed since.
-      await readAllSoundly(this.engine, pairs.map(([key]) => key));
+      await readAllSoundly(
+        this.engine,
+        pairs.map(([key]) => key),
+      );
       yield pairs;
       from = keyAfter((pairs.at(-1) as EnginePair)[0]);
     }

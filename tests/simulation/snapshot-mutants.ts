@@ -1,8 +1,8 @@
 /** Known bugs of snapshot scans; see `mutants.ts`. */
 import { ScanPauses } from '../../src/node/multiraft/backups/scan-pauses.js';
 import { readAllSoundly } from '../../src/storage/state-machine/records/isolated-reads.js';
+import { PinnedRecords } from '../../src/storage/state-machine/records/pinned-records.js';
 import { BucketView } from '../../src/storage/state-machine/views/bucket-view.js';
-import { PinnedRecords } from '../../src/storage/state-machine/views/pinned-records.js';
 
 /** A key that a committed transaction has locked shows its old value. */
 function snapshotIgnoresDecisions(): void {

@@ -92,14 +92,15 @@ export class VersionServer {
     else this.parts.confirm(asked.shardId, (isLed) => (isLed ? this.serve(asked) : this.redirect(asked)));
   }
 
-  /** Undefined if the bucket is not in a shard that is led here. The sender learns of its removal from the cluster map. */
+  /** Undefined unless the bucket is led or pinned here. The sender learns of its removal from the cluster map. */
   private groupOf({ shardId, read }: Asked): Group | undefined {
     const { store, groups, ledGroup } = this.parts;
     const arc = store.places.arcOf(shardId);
     const position = ringHash(read.prefix);
     const isHere = arc !== undefined && position >= arc.start && position < arc.end;
     if (!isHere || store.isDropped(read.bucketId)) return undefined;
-    return store.versions.hasPin(read.pin) ? groups.get(shardId) : ledGroup(shardId);
+    const group = groups.get(shardId);
+    return group?.isReadable === true && store.versions.hasPin(read.pin) ? group : ledGroup(shardId);
   }
 
   private isProven({ shardId, query, read }: Asked): boolean {

@@ -13,8 +13,8 @@ import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
 import { readAllSoundly } from '../records/isolated-reads.js';
 import { dataKey } from '../records/keys.js';
 import { PinnedIterator } from '../records/pinned-iterator.js';
+import { PinnedRecords } from '../records/pinned-records.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
-import { PinnedRecords } from '../views/pinned-records.js';
 
 export const maxPins = 256;
 export const maxPinIdleMs = 5 * 60_000;

@@ -27,13 +27,13 @@ import {
 } from '../records/keys.js';
 import { checkKey } from '../records/pair-check.js';
 import { PinnedIterator } from '../records/pinned-iterator.js';
+import { PinnedRecords } from '../records/pinned-records.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { LockedKey } from '../shards/transaction-table.js';
 import { AddedKeys } from '../values/added-keys.js';
 import type { PageReader, ScanCallback, ScanParts } from '../values/page.js';
 import { type ScanQuery, scan } from '../values/scan.js';
-import { PinnedRecords } from './pinned-records.js';
 
 type ViewedShard = {
   readonly shardId: ShardId;

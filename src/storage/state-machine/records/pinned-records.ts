@@ -1,8 +1,8 @@
 /** Verified lookups in the engine's state at one instant. */
 import { keyAfter } from '../../../base/index.js';
 import type { Engine, EnginePair } from '../../engine/index.js';
-import { PairCheck } from '../records/pair-check.js';
-import { PinnedIterator, wholeEngine } from '../records/pinned-iterator.js';
+import { PairCheck } from './pair-check.js';
+import { PinnedIterator, wholeEngine } from './pinned-iterator.js';
 
 /** Each lookup is a seek and a round trip to the engine's threads, so several run at a time. */
 const lanes = 4;

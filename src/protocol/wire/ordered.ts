@@ -1,4 +1,5 @@
 /** Reads of an ordered bucket in the order of its revisions. They travel in the change feed between nodes (`changes.ts`). */
+import type { NodeId } from '../../base/index.js';
 import { decodeRestored } from './backups.js';
 import { KeyChange } from './key-change.js';
 import type { Mark, Version } from './versions.js';
@@ -60,6 +61,14 @@ export type VersionQuery = HistoryClaim & {
   readonly withoutValues: boolean;
   /** 0 requests only the head. */
   readonly maxCount: number;
+  /**
+   * A unique name for a listing that reads the bucket, including its head, as it was at the listing's first page. That
+   * query has a `retainedUpTo` above the newest revision, and `maxCount` 0 releases the pin. A leader that does not have
+   * the pin reads the current state. Empty or absent: no pin.
+   */
+  readonly pin?: string;
+  /** Not sent. The node that has the pin, which is asked even if it has lost the leadership. */
+  readonly pinnedAt?: NodeId | undefined;
 };
 
 export type KeyVersion = Version & {
@@ -94,6 +103,8 @@ export type VersionPage = HistoryClaim & {
   readonly isDiverged: boolean;
   /** The leader's wall clock. */
   readonly wallMs: number;
+  /** Not sent. The node that has served a query with a pin. */
+  readonly node?: NodeId;
 };
 
 /** What a reader has: everything up to revision `after`, in the history that the claim names. */

@@ -5,6 +5,7 @@ import { Attempts } from '../../../src/client/api/attempts.js';
 import { AutoBatcher } from '../../../src/client/api/auto-batcher.js';
 import { Exchange } from '../../../src/client/api/exchange.js';
 import type { PendingRequest } from '../../../src/client/api/pending-request.js';
+import { Consumers } from '../../../src/node/jetstream-api/consumers/consumers.js';
 import { OrderedSource } from '../../../src/node/jetstream-api/consumers/ordered-source.js';
 import { EntrySource } from '../../../src/node/jetstream-api/consumers/source.js';
 import { JetStreamService } from '../../../src/node/jetstream-api/service.js';
@@ -26,6 +27,15 @@ function consumerResumesLate(): void {
   OrderedSource.prototype.open = function (this: OrderedSource) {
     if (this['settings'].start === 'resumed') this['query'] = { ...this['query'], after: this['query'].after + 1 };
     return open.call(this);
+  };
+}
+
+/** A new consumer announces one entry too few. */
+function countTooLow(): void {
+  const add = Consumers.prototype['add'];
+  Consumers.prototype['add'] = function (this: Consumers, ...given) {
+    const info = add.apply(this, given) as { readonly num_pending: number };
+    return { ...info, num_pending: info.num_pending - Number(info.num_pending > 1) };
   };
 }
 
@@ -91,6 +101,7 @@ export const apiMutants = {
   'former-receiver-writes': formerReceiverWrites,
   'burst-reordered': burstReordered,
   'expected-sequence-ignored': expectedSequenceIgnored,
+  'count-too-low': countTooLow,
   'consumer-resumes-late': consumerResumesLate,
   'consumer-omits-removals': consumerOmitsRemovals,
   'batch-results-in-call-order': batchResultsInCallOrder,

@@ -40,10 +40,24 @@ export function durationOf(text: string): number | undefined {
   return text === '' ? undefined : sum;
 }
 
+const goUnitsMs: Readonly<Record<string, number>> = {
+  ...{ ns: 1e-6, us: 1e-3, µs: 1e-3, μs: 1e-3 },
+  ...{ ms: 1, s: 1000, m: 60_000, h: 3_600_000 },
+};
+const goPart = /(\d+(?:\.\d*)?|\.\d+)(ns|[uµμm]s|[smh])/gy;
+
 /**
- * Parses the TTL of a JetStream message, which is a Go duration or whole seconds. Returns undefined if it is neither.
+ * Parses the TTL of a JetStream message, which is a Go duration or whole seconds. It also takes what `durationOf` does.
+ * Returns undefined for any other text.
  */
-export const messageTtlOf = (text: string): number | undefined => durationOf(/^\d+$/.test(text) ? `${text}s` : text);
+export function messageTtlOf(text: string): number | undefined {
+  if (/^\d+$/.test(text)) return Number(text) * 1000;
+  const unsigned = text.replace(/^\+/, '');
+  const parts = [...unsigned.matchAll(goPart)];
+  if (parts.length === 0 || parts.map(([whole]) => whole).join('') !== unsigned) return durationOf(text);
+  const ms = parts.reduce((sum, [, number, unit]) => sum + Number(number) * (goUnitsMs[unit as string] as number), 0);
+  return Math.round(ms * 1e6) / 1e6;
+}
 
 /** Formats exactly, in the largest unit that divides the duration: `1m`, `90s`, `1500ms`. */
 export function formatDuration(ms: number): string {

@@ -54,7 +54,7 @@ async function begin(s: ClusterScenario) {
       };
       try {
         const response = await write(parts, subject, { ...message, arrival });
-        return 'seq' in response ? response.seq : response.error.description;
+        return 'error' in response ? response.error.description : response.seq;
       } catch (error) {
         if (!isRingraftError(error)) throw error;
         return `${error.code} ${error.happened}`;

@@ -182,10 +182,10 @@ t.test('a refusal by the store carries its message, and nothing is written', asy
   };
   for (const [headers, sentence] of [
     [{ 'Nats-Expected-Last-Sequence': '7' }, /Nats-Expected-Last-Sequence means nothing/],
-    [{ 'Nats-Expected-Last-Subject-Sequence': 'x' }, /no sequence/],
+    [{ 'Nats-Expected-Last-Subject-Sequence': 'x' }, /wrong last sequence/],
     [{ 'Nats-Expected-Stream': 'KV_orders' }, /expected stream does not match/],
     [{ 'KV-Operation': 'RENAME' }, /PUT, DEL or PURGE/],
-    [{ 'Nats-TTL': 'soon' }, /no time to live/],
+    [{ 'Nats-TTL': 'soon' }, /invalid per-message TTL/],
   ] as const) {
     t.match((await publish(headers)).error?.description, sentence);
   }

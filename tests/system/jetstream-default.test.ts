@@ -98,14 +98,16 @@ t.test('the settings are kept, reported, enforced and updated', async (t) => {
 
   t.equal((await cluster.kvctl(['bucket', 'config', 'staff', '--description', 'none', '--metadata', '{}'])).code, 0);
   const { description, metadata } = (await manager.streams.info('KV_staff')).config;
-  t.same([description, metadata], ['none', undefined]);
+  t.same([description, metadata], ['none', { '_nats.level': '1', '_nats.req.level': '1' }]);
 });
 
 t.test('what a bucket cannot be is refused by name, and creates nothing', async (t) => {
   const refusals: readonly (readonly [object, RegExp])[] = [
     [{ mirror: { name: 'KV_staff' } }, /no mirror/],
     [{ subjects: ['orders.>'] }, /only subject/],
-    [{ name: 'KV_other' }, /name in the request/],
+    [{ name: 'KV_other' }, /name in subject does not match/],
+    [{ allow_msg_counter: true }, /no allow_msg_counter/],
+    [{ max_consumers: 5 }, /no max_consumers/],
     [{ num_replicas: 5 }, /has 3 replicas/],
     [{ max_msgs_per_subject: -1 }, /no unlimited history/],
     [{ max_msgs_per_subject: 65 }, /history must be/],

@@ -98,11 +98,16 @@ export class OrderedCalls {
   constructor(private readonly parts: OrderedCallsParts) {}
 
   /** The key's newest version, which may be a marker. The read is linearizable. */
-  async last(bucket: MapBucket, key: Key, timeoutMs = this.parts.timeoutMs): Promise<Version | undefined> {
+  async last(
+    bucket: MapBucket,
+    key: Key,
+    timeoutMs = this.parts.timeoutMs,
+  ): Promise<(Version & { readonly expiresAtMs: number }) | undefined> {
     const operation = readOperation(bucket.id, key, { consistency: 'linearizable' }, OperationKind.History);
     operation.condition = ConditionKind.LastRevision;
-    const { found, value } = await this.parts.submit(placedIn(bucket, operation), timeoutMs);
-    return found ? decodeVersions(value).versions[0] : undefined;
+    const { found, value, expiresAtMs } = await this.parts.submit(placedIn(bucket, operation), timeoutMs);
+    const version = found ? decodeVersions(value).versions[0] : undefined;
+    return version && { ...version, expiresAtMs };
   }
 
   /** The key's version with this revision, which may be a marker or have expired. The read is linearizable. */

@@ -11,6 +11,8 @@ export type Answer = {
   readonly status?: MessageStatus;
   /** The description of the error in a JSON body. */
   readonly failure?: string | undefined;
+  /** The messages of a batch, which this one ends. */
+  readonly preceding?: readonly Answer[];
 };
 
 const typeRoot = 'io.nats.jetstream.api.v1.';
@@ -28,14 +30,19 @@ export const jsonAnswer = (body: object): Answer => ({
   failure: (body as Partial<Refusal>).error?.description,
 });
 
-export const apiAnswer = (operation: string, body: object): Answer => jsonAnswer({ type: typeOf(operation), ...body });
+/** The responses to these operations have the fields of a page even if they list nothing, or report an error. */
+const pagedPattern = /^STREAM\.INFO$|\.(?:NAMES|LIST)$/;
+const noPage = { total: 0, offset: 0, limit: 0 };
 
-export const messageAnswer = (operation: string, found: Found | Refusal): Answer => {
+export const apiAnswer = (operation: string, body: object): Answer =>
+  jsonAnswer({ type: typeOf(operation), ...(pagedPattern.test(operation) && noPage), ...body });
+
+export const messageAnswer = (operation: string, found: Found | Refusal, hasHeaders: boolean): Answer => {
   if ('error' in found) return apiAnswer(operation, found);
   const { subject, revision: seq, value, writtenAtMs, headers = {} } = found;
-  const lines = Object.entries(headers).map(([name, text]) => `${name}: ${text}\r\n`);
+  const lines = Object.entries(hasHeaders ? headers : {}).map(([name, text]) => `${name}: ${text}\r\n`);
   const hdrs = lines.length === 0 ? undefined : Buffer.from(`NATS/1.0\r\n${lines.join('')}\r\n`).toString('base64');
-  const message = { subject, seq, hdrs, data: value.toString('base64'), time: timeOf(writtenAtMs) };
+  const message = { subject, seq, hdrs, data: value.toString('base64') || undefined, time: timeOf(writtenAtMs) };
   return apiAnswer(operation, { message });
 };
 

@@ -22,9 +22,16 @@ export const pushOnly = {
 } as const;
 export const otherStream = refusal(400, 10060, 'expected stream does not match');
 export const mirrorDirectWithoutMirror = refusal(500, 10052, 'stream has no mirror but does have mirror direct');
-export const invalidJson = refusal(400, 10025, 'invalid JSON');
+export const otherStreamName = refusal(400, 10056, 'stream name in subject does not match request');
+export const levelRequired = refusal(412, 10185, 'JetStream minimum api level required');
+export const invalidTtl = refusal(400, 10165, 'invalid per-message TTL');
+export const missingSequence = refusal(400, 10193, 'missing sequence for expected last sequence per subject');
+export const rollupFailed = (why: string): Refusal => refusal(500, 10111, why);
+export const invalidPolicy = (why: string): Refusal => refusal(400, 10094, why);
+export const invalidJson = (why: string): Refusal => refusal(400, 10025, `invalid JSON: ${why}`);
 export const badRequest = (what: string): Refusal => refusal(400, 10003, what);
-export const otherConfiguration = (what: string): Refusal => refusal(400, 10058, what);
+export const otherConfiguration = (what: string): Refusal =>
+  refusal(400, 10058, `stream name already in use with a different configuration: ${what}`);
 
 /**
  * The JetStream error codes for unsupported operations, by subject prefix. These codes allow a free-form description.

@@ -6,8 +6,9 @@ import {
   type KeyVersion,
   type MapBucket,
   Mark,
+  maxTtlMs,
   responseNeedsWords,
-  type Version,
+  usualMarkerTtlMs,
   type VersionPage,
 } from '../../protocol/wire/index.js';
 import {
@@ -21,12 +22,34 @@ import {
 const none: BusHeaders = {};
 const deleted: BusHeaders = { 'KV-Operation': 'DEL' };
 const purged: BusHeaders = { 'KV-Operation': 'PURGE', 'Nats-Rollup': 'sub' };
-const expired: BusHeaders = { 'KV-Operation': 'PURGE', 'Nats-Marker-Reason': 'MaxAge' };
+/** nats-server sends no `KV-Operation` here, so clients older than its markers take an expiry for an empty value. */
+const expired: BusHeaders = { ...purged, 'Nats-Marker-Reason': 'MaxAge' };
 
-export function headersOf({ kind, mark = Mark.Plain }: Pick<Version, 'kind' | 'mark'>): BusHeaders {
-  if (kind === KeyChange.Put) return none;
-  if (kind === KeyChange.Expire) return expired;
-  return mark === Mark.Plain ? deleted : purged;
+/** In the format of Go's durations, such as `1m30s`. */
+function ttlText(ms: number): string {
+  if (ms >= maxTtlMs) return 'never';
+  if (ms < 1000) return `${ms}ms`;
+  const [hours, minutes] = [Math.floor(ms / 3_600_000), Math.floor(ms / 60_000)];
+  return `${hours > 0 ? `${hours}h` : ''}${minutes > 0 ? `${minutes % 60}m` : ''}${(ms % 60_000) / 1000}s`;
+}
+
+/** Headers are not stored. `Nats-TTL` tells how long a version stays, unless that is the bucket's TTL. */
+export function headersOf(
+  {
+    kind,
+    mark = Mark.Plain,
+    writtenAtMs,
+    expiresAtMs,
+  }: Pick<KeyVersion, 'kind' | 'writtenAtMs' | 'expiresAtMs'> & { readonly mark?: Mark },
+  { ttlMs, markerTtlMs }: MapBucket,
+): BusHeaders {
+  if (kind === KeyChange.Put) {
+    const ownTtlMs = expiresAtMs - writtenAtMs;
+    return ownTtlMs > 0 && ownTtlMs !== ttlMs ? { 'Nats-TTL': ttlText(ownTtlMs) } : none;
+  }
+  if (mark < Mark.Transient) return mark === Mark.Plain ? deleted : purged;
+  const headers = kind === KeyChange.Expire ? expired : purged;
+  return { ...headers, 'Nats-TTL': ttlText(markerTtlMs ?? usualMarkerTtlMs(ttlMs)) };
 }
 
 /**

@@ -18,7 +18,7 @@ import {
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { badRequest, noStream, type Refusal, unserved } from './errors.js';
 import { outlinePages, selectionIn } from './messages.js';
-import { bucketOf, keyOf, onBucket, type StreamParts } from './streams.js';
+import { bucketOf, keyOf, onBucket, type WriteParts } from './streams.js';
 
 /** The body of `STREAM.PURGE`. */
 export type PurgeRequest = { readonly filter?: unknown; readonly seq?: unknown; readonly keep?: unknown };
@@ -31,7 +31,7 @@ const maxTrimsInFlight = 1024;
 type Listed = { readonly key: Buffer; readonly revisions: number[] };
 
 /** The revisions of each matching key, in ascending order. */
-async function listed({ ordered }: StreamParts, bucket: OrderedBucket, filter: KeyFilter): Promise<readonly Listed[]> {
+async function listed({ ordered }: WriteParts, bucket: OrderedBucket, filter: KeyFilter): Promise<readonly Listed[]> {
   const found = new Map<string, Listed>();
   let bytes = 0;
   let last: number | undefined;
@@ -50,7 +50,7 @@ async function listed({ ordered }: StreamParts, bucket: OrderedBucket, filter: K
   return [...found.values()];
 }
 
-async function trim({ client }: StreamParts, bucket: OrderedBucket, trims: readonly Trim[]): Promise<number> {
+async function trim({ client }: WriteParts, bucket: OrderedBucket, trims: readonly Trim[]): Promise<number> {
   let count = 0;
   // A node's client starts the timeouts of all its calls at once.
   for (let at = 0; at < trims.length; at += maxTrimsInFlight) {
@@ -73,7 +73,7 @@ const trimsOf = (
 
 /** `dropped` selects the oldest of one key's revisions. Returns the number of removed messages. */
 export async function dropMessages(
-  parts: StreamParts,
+  parts: WriteParts,
   bucket: OrderedBucket,
   filter: KeyFilter,
   dropped: (revisions: readonly number[]) => readonly number[],
@@ -83,7 +83,7 @@ export async function dropMessages(
 
 /** Removes all messages of the matching keys, with operations that `send` executes. Returns the number of messages. */
 export async function dropMessagesWith(
-  parts: StreamParts,
+  parts: WriteParts,
   bucket: OrderedBucket,
   filter: KeyFilter,
   send: (operation: Operation) => Promise<OperationResult>,
@@ -102,11 +102,7 @@ export async function dropMessagesWith(
 
 const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0;
 
-export async function purgeStream(
-  parts: StreamParts,
-  stream: string,
-  request: PurgeRequest,
-): Promise<object | Refusal> {
+export async function purgeStream(parts: WriteParts, stream: string, request: PurgeRequest): Promise<object | Refusal> {
   const name = bucketOf(stream);
   if (name === undefined) return noStream;
   const [subject, seq, keep] = [request.filter || '>', request.seq ?? 0, request.keep ?? 0];

@@ -1,71 +1,128 @@
-/** Gets for JetStream clients, which request the last message of a key's subject, or a message by its sequence. */
+/** Gets for JetStream clients, which request the last message of a subject, or a message by its sequence or time. */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { orderedCallsOf } from '../../client/routing/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
-import { hasWildcards, lacksValue, Mark, type Version } from '../../protocol/wire/index.js';
-import { isOrdered, type OrderedBucket, retainedVersions } from '../watch/index.js';
+import {
+  filterOfAll,
+  hasWildcards,
+  type KeyFilter,
+  type KeyVersion,
+  lacksValue,
+  type MapBucket,
+  Mark,
+  type Version,
+} from '../../protocol/wire/index.js';
+import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { badRequest, noMessage, noStream, type Refusal, unserved } from './errors.js';
-import { everyKey, headersOf, messagesIn, readMs, selectionIn, unsendableWords } from './messages.js';
+import { MessageSearch } from './message-search.js';
+import { headersOf, unsendableWords } from './messages.js';
+import { type Body, type FieldTypes, firstMsFrom, setFieldsOf } from './request-fields.js';
 import { bucketOf, keyOf, leaderlessRefusal, onBucket, type StreamParts, subjectOf } from './streams.js';
 
-/** The body of a get request. */
+/** The fields of a get request that are set. */
 export type MessageQuery = {
-  readonly last_by_subj?: unknown;
+  readonly last_by_subj?: string;
   /**
    * With `next_by_subj`, selects the first version of that key from this one on. In a sharded bucket it selects exactly
    * this version.
    */
-  readonly seq?: unknown;
-  readonly next_by_subj?: unknown;
+  readonly seq?: number;
+  readonly next_by_subj?: string;
+  readonly start_time?: string;
+  readonly no_hdr?: true;
+  readonly batch?: number;
+  readonly max_bytes?: number;
+  readonly multi_last?: readonly string[];
+  readonly up_to_seq?: number;
+  readonly up_to_time?: string;
 };
+
+const queryFields: FieldTypes = {
+  ...{ last_by_subj: 'text', seq: 'count', next_by_subj: 'text', start_time: 'time', no_hdr: 'flag' },
+  ...{ batch: 'count', max_bytes: 'number', multi_last: 'texts', up_to_seq: 'count', up_to_time: 'time' },
+};
+
+export function queryOf(body: Body): MessageQuery | Refusal {
+  const checked = setFieldsOf(body, queryFields);
+  if ('error' in checked) return checked;
+  const { max_bytes: maxBytes, ...query } = checked.fields as MessageQuery;
+  return maxBytes !== undefined && maxBytes > 0 ? { ...query, max_bytes: maxBytes } : query;
+}
+
+export const selectsNothing = (query: MessageQuery): boolean =>
+  (query.last_by_subj ?? query.next_by_subj ?? query.seq ?? query.start_time ?? query.multi_last) === undefined;
+
+/** Whether it has two fields that nats-server does not combine. */
+export function isContradictory(query: MessageQuery): boolean {
+  const { last_by_subj: last, next_by_subj: next, multi_last: several, seq, start_time: time } = query;
+  if (last !== undefined) return (seq ?? time ?? next ?? several ?? query.batch) !== undefined;
+  return Boolean((seq && time) || (next && several) || (query.up_to_seq && query.up_to_time));
+}
 
 export type Found = Pick<Version, 'revision' | 'value'> & {
   readonly subject: string;
   /** Absent if it is unknown. */
   readonly writtenAtMs?: number;
-  /** Those of a marker. */
+  /** Those of a marker, or of a value with its own TTL. */
   readonly headers?: BusHeaders;
 };
 
 const bySequence =
   'a sequence alone finds no value in a bucket that is not ordered, and the request names no key: leave the revision out, or use an ordered bucket';
-const withoutWildcards = badRequest('a value is asked for by its whole subject, without wildcards');
+const withoutWildcards = badRequest(
+  'in a bucket that is not ordered, a value is asked for by its whole subject, without wildcards',
+);
 
-/** Rejects with a RingraftError if the store refuses the read. */
+/** The filter for those subjects that can match in the bucket. Undefined if there are none. */
+export function filterIn({ name }: MapBucket, subjects: readonly string[]): KeyFilter | undefined {
+  const patterns = subjects.flatMap((subject) => {
+    const [root, bucket, ...rest] = subject.split('.');
+    if (root === '>') return '>';
+    if (root !== '$KV' && root !== '*') return [];
+    if (bucket === '>') return '>';
+    return ((bucket === name || bucket === '*') && rest.join('.')) || [];
+  });
+  return patterns.length === 0 ? undefined : filterOfAll(patterns);
+}
+
+/** The first revision that the query asks for. */
+export const startOf = async (search: MessageSearch, { seq = 1, start_time: time }: MessageQuery): Promise<number> =>
+  time === undefined ? seq : search.revisionAt(firstMsFrom(time));
+
+/** Calls `read` with the bucket of a stream. Rejects with a RingraftError if the store refuses the read. */
+export async function readStream<T>(
+  parts: StreamParts,
+  operation: string,
+  stream: string,
+  read: (bucket: MapBucket) => Promise<T | Refusal>,
+): Promise<T | Refusal> {
+  const name = bucketOf(stream);
+  if (name === undefined) return noStream;
+  return onBucket(parts.client, name, async (bucket) =>
+    bucket.merging === undefined ? read(bucket) : leaderlessRefusal(operation, bucket),
+  );
+}
+
+/** The query selects something, and is not contradictory. */
 export async function findMessage(
   parts: StreamParts,
   operation: string,
   stream: string,
-  { last_by_subj: last, next_by_subj: next, seq }: MessageQuery,
+  query: MessageQuery,
 ): Promise<Found | Refusal> {
-  // Clients send an empty subject or sequence 0 for a field that they do not use.
-  const subject = last || next || undefined;
-  const revision = last || !seq ? undefined : seq;
-  if (revision !== undefined && !(Number.isSafeInteger(revision) && (revision as number) > 0))
-    return badRequest('seq is no sequence');
-  if (subject === undefined ? revision === undefined : typeof subject !== 'string')
-    return badRequest('last_by_subj is missing: other questions are not served');
-  const asked = { subject: subject as string | undefined, revision: revision as number | undefined };
+  const subject = query.last_by_subj ?? query.next_by_subj;
   // The response repeats the subject in a header.
-  if (/[\r\n]/.test(asked.subject ?? '')) return badRequest('a subject has no line break');
-  const name = bucketOf(stream);
-  if (name === undefined) return noStream;
-  return onBucket(parts.client, name, async (bucket) => {
-    if (bucket.merging !== undefined) return leaderlessRefusal(operation, bucket);
-    if (asked.subject === undefined) {
-      return isOrdered(bucket)
-        ? messageFrom(parts, bucket, undefined, asked.revision as number)
-        : unserved(operation, bySequence);
-    }
-    const key = keyOf(asked.subject, name);
-    if (!isOrdered(bucket))
-      return hasWildcards(asked.subject) ? withoutWildcards : shardedValue(parts.client, name, key, asked.revision);
-    // A wildcard may be part of a key that a client wrote with its validation turned off.
-    const found = !key
-      ? noMessage
-      : await (last ? lastMessage(parts, bucket, key) : messageFrom(parts, bucket, key, asked.revision ?? 1));
-    return found === noMessage && hasWildcards(asked.subject) ? withoutWildcards : found;
+  if (/[\r\n]/.test(subject ?? '')) return badRequest('a subject has no line break');
+  return readStream(parts, operation, stream, async (bucket) => {
+    if (isOrdered(bucket))
+      return query.last_by_subj === undefined
+        ? nextMessage(new MessageSearch(parts, bucket), query)
+        : lastMessage(parts, bucket, query.last_by_subj);
+    if (query.start_time !== undefined) return unserved(operation, 'start_time requires an ordered bucket');
+    if (subject === undefined) return unserved(operation, bySequence);
+    if (hasWildcards(subject)) return withoutWildcards;
+    return shardedValue(parts.client, bucket.name, keyOf(subject, bucket.name), query.seq);
   });
 }
 
@@ -89,35 +146,38 @@ function whereNotKept(error: unknown): undefined {
   if (!isRingraftError(error, 'NOT_FOUND')) throw error;
 }
 
-function foundOf({ name }: OrderedBucket, key: string, version: Version): Found {
+function messageOf(bucket: OrderedBucket, key: string, version: Version & Pick<KeyVersion, 'expiresAtMs'>): Found {
   const { revision, value, writtenAtMs } = version;
-  return { subject: subjectOf(name, key), revision, value, writtenAtMs, headers: headersOf(version) };
+  return { subject: subjectOf(bucket.name, key), revision, value, writtenAtMs, headers: headersOf(version, bucket) };
 }
 
-async function lastMessage({ client }: StreamParts, bucket: OrderedBucket, key: string): Promise<Found | Refusal> {
-  const version = await orderedCallsOf(client).last(bucket, key);
-  return version === undefined || version.mark === Mark.Hidden ? noMessage : foundOf(bucket, key, version);
+/** Throws if no response can carry the version. */
+export function foundOf(bucket: OrderedBucket, version: KeyVersion): Found {
+  if (lacksValue(version)) throw new RingraftError('TOO_LARGE', unsendableWords(version.valueBytes));
+  const key = version.key.toString();
+  if (/[\r\n]/.test(key)) throw new RingraftError('BAD_REQUEST', 'the key has a line break, so it cannot be a subject');
+  return messageOf(bucket, key, version);
 }
 
-/** The key's first message from `revision` on or, without a key, the message with exactly that revision. */
-async function messageFrom(
-  { ordered }: StreamParts,
-  bucket: OrderedBucket,
-  key: string | undefined,
-  revision: number,
-): Promise<Found | Refusal> {
-  const selection = key === undefined ? everyKey : selectionIn({ prefix: key, isOneKey: true });
-  for (let after = revision - 1; ; ) {
-    const page = await ordered.read(bucket, selection, { ...retainedVersions, after, maxCount: 1 }, readMs);
-    const [version] = messagesIn(page, bucket);
-    if (key === undefined && version?.revision !== revision) return noMessage;
-    if (version === undefined && (page.isDiverged || page.upTo >= page.head.revision)) return noMessage;
-    after = page.upTo;
-    if (version === undefined) continue;
-    if (lacksValue(version)) throw new RingraftError('TOO_LARGE', unsendableWords(version.valueBytes));
-    const text = version.key.toString();
-    return /[\r\n]/.test(text)
-      ? badRequest('the key has a line break, so it cannot be a subject')
-      : foundOf(bucket, text, version);
+async function lastMessage(parts: StreamParts, bucket: OrderedBucket, subject: string): Promise<Found | Refusal> {
+  const key = keyOf(subject, bucket.name);
+  // A wildcard may be part of a key that a client wrote with its validation turned off.
+  const exact = key ? await orderedCallsOf(parts.client).last(bucket, key) : undefined;
+  if (exact !== undefined && exact.mark !== Mark.Hidden) return messageOf(bucket, key as string, exact);
+  const filter = hasWildcards(subject) ? filterIn(bucket, [subject]) : undefined;
+  const version = filter && (await new MessageSearch(parts, bucket).last(filter)).version;
+  return version === undefined ? noMessage : foundOf(bucket, version);
+}
+
+/** The subject's first message from the start on or, without a subject, the message with exactly that revision. */
+async function nextMessage(search: MessageSearch, query: MessageQuery): Promise<Found | Refusal> {
+  const { bucket } = search;
+  const revision = await startOf(search, query);
+  if (query.next_by_subj === undefined) {
+    const version = await search.at(revision);
+    return version === undefined ? noMessage : foundOf(bucket, version);
   }
+  const filter = filterIn(bucket, [query.next_by_subj]);
+  const version = filter && (await search.first(filter, revision));
+  return version === undefined ? noMessage : foundOf(bucket, version);
 }

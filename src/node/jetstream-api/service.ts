@@ -3,7 +3,7 @@
  * key-value clients read and write Ringraft buckets. One node receives the writes (receiver/election.ts).
  *
  * Invariants:
- * 1. Every request with an allowed reply subject gets exactly one response, except a pull request. An unsupported request
+ * 1. Every request with an allowed reply subject gets exactly one response, except a pull request and a batch. An unsupported request
  *    is refused with a message that says what to do instead.
  * 2. A write without a reply subject is still executed, and so is an answer to flow control. Any other request without
  *    one is ignored. The failure of such a write is counted and logged.
@@ -34,8 +34,9 @@ import {
   isGet,
   isPull,
   isRead,
-  namesSequence,
+  isSearch,
 } from './requests.js';
+import { ShardedCounts } from './sharded-counts.js';
 import { streamOf } from './streams.js';
 
 export type JetStreamOptions = {
@@ -100,12 +101,14 @@ export class JetStreamService implements JetStreamApi {
   constructor(bus: Bus, client: RingraftClient, options: JetStreamOptions) {
     const { domain, isDefault, managesBuckets = false, responder, logger, delivery } = options;
     const mayAnswer = (subject: string): boolean => responder.mayAnswer(subject);
-    const consumers = new Consumers({ ...delivery, bus, client, logger, mayAnswer });
+    const consumers = new Consumers({ ...delivery, bus, client, logger, mayAnswer, nodeId: options.node?.nodeId });
     this.consumers = consumers;
     this.responder = responder;
     const order = new WriteOrder(client);
+    const { clock, watches } = delivery;
+    const counts = new ShardedCounts(client, clock);
     const routeFor = (domain: string | undefined): Route =>
-      this.routeOf({ client, domain, consumers, order, managesBuckets, ordered: delivery.watches.ordered });
+      this.routeOf({ client, domain, consumers, order, managesBuckets, counts, clock, ordered: watches.ordered });
     const [inDomain, withoutDomain] = [routeFor(domain), routeFor(undefined)];
     const { reception = fixedReception(bus), node } = options;
     const subjects = new WriteSubjects();
@@ -188,7 +191,7 @@ export class JetStreamService implements JetStreamApi {
       this.flowInFlight++;
       this.begin(asking, asked, message, { leave: () => this.flowInFlight-- });
     } else if (!isGet(asked)) streamCalls.submit(reads, message);
-    else (namesSequence(message) ? sequenceGets : admission).submit(reads, message);
+    else (isSearch(message) ? sequenceGets : admission).submit(reads, message);
   }
 
   private begin(asking: HandlerParts, asked: string, message: BusMessage, ticket: Pick<Ticket, 'leave'>): void {
@@ -212,6 +215,8 @@ export class JetStreamService implements JetStreamApi {
       let message: Answer | undefined;
       try {
         message = await answer;
+        // The ticket bounds the memory of batches, so it is held until their messages are sent.
+        if (message?.preceding) for (const part of message.preceding) await this.send(asked, replyTo, part);
       } finally {
         ticket?.leave();
       }

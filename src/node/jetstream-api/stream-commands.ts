@@ -10,7 +10,14 @@ import { afterEffect, isRingraftError } from '../../base/index.js';
 import { runBucketCommand } from '../../client/admin/index.js';
 import { type ClusterMap, filterOfAll, liveBucket, type MapBucket } from '../../protocol/wire/index.js';
 import { isOrdered } from '../watch/index.js';
-import { mirrorDirectWithoutMirror, noStream, otherConfiguration, type Refusal, unserved } from './errors.js';
+import {
+  mirrorDirectWithoutMirror,
+  noStream,
+  otherConfiguration,
+  otherStreamName,
+  type Refusal,
+  unserved,
+} from './errors.js';
 import { dropMessages } from './purges.js';
 import {
   differences,
@@ -19,6 +26,7 @@ import {
   type WantedSettings,
   wantedSettings,
   whyUnserved,
+  withoutPlacement,
 } from './stream-config.js';
 import { infoOf, type StreamInfo } from './stream-info.js';
 import { bucketOf, leaderlessRefusal, type StreamParts } from './streams.js';
@@ -36,6 +44,7 @@ export async function configureStream(
   config: StreamConfig,
   isRepeated = false,
 ): Promise<StreamInfo | Refusal> {
+  if ((config.name ?? stream) !== stream) return otherStreamName;
   if (config.mirror_direct && !config.mirror) return mirrorDirectWithoutMirror;
   const name = bucketOf(stream);
   if (name === undefined) {
@@ -59,11 +68,7 @@ export async function configureStream(
   if ('error' in wanted) return wanted;
   if (known !== undefined && !isUpdate) return unchanged(parts, map, known, config, wanted);
   if (known === undefined && isUpdate) return noStream;
-  const why = whyUnserved(
-    name,
-    isSharded ? { ...config, num_replicas: null, placement: null } : config,
-    map.replication,
-  );
+  const why = whyUnserved(name, isSharded ? withoutPlacement(config) : config, map.replication);
   if (why !== undefined) return unserved(operation, why);
   if (known?.evict !== undefined && wanted.maxBytes === 0) {
     return unserved(operation, `bucket ${name} is a cache, and would lose its eviction policy: keep max_bytes`);
@@ -96,12 +101,12 @@ async function unchanged(
   wanted: WantedSettings,
 ): Promise<StreamInfo | Refusal> {
   const { name } = bucket;
-  const different = differences(config, wanted, bucket);
+  const different = differences(config, wanted, bucket, parts.managesBuckets);
   if (different.length === 0) return infoOf(bucket, map, parts);
   const how = parts.managesBuckets
     ? 'Update it instead'
     : `An administrator changes it: kvctl bucket config ${name}, ${orAllow}`;
-  return otherConfiguration(`bucket ${name} is there, and is not what was asked for: ${different.join('; ')}. ${how}`);
+  return otherConfiguration(`${different.join('; ')}. ${how}`);
 }
 
 export async function deleteStream({ client, managesBuckets }: StreamParts, stream: string): Promise<object | Refusal> {

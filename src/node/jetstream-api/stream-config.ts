@@ -4,16 +4,20 @@ import { isDeepStrictEqual } from 'node:util';
 import {
   bucketSettingList,
   echoEntry,
+  echoedIn,
+  echoedOf,
   encodeEchoed,
   hasSettingType,
   type MapBucket,
+  misspeltField,
   mistypedField,
   originEntry,
   type RequestedBucketSettings,
   withoutEcho,
 } from '../../protocol/wire/index.js';
-import { badRequest, type Refusal } from './errors.js';
-import { nanosecondsOfMs, streamOf, subjectOf } from './streams.js';
+import { withoutLevels } from './api-level.js';
+import { badRequest, invalidJson, type Refusal } from './errors.js';
+import { nanosecondsOfMs, subjectOf } from './streams.js';
 
 /** The body of `STREAM.CREATE` or `STREAM.UPDATE`. */
 export type StreamConfig = Readonly<Record<string, unknown>>;
@@ -29,19 +33,28 @@ const numberFields = [
   'max_msg_size',
   'max_bytes',
   'max_msgs',
+  'max_consumers',
   'subject_delete_marker_ttl',
 ];
 const labelSettings = bucketSettingList.filter(({ feature }) => feature === 'bucketLabels');
-const copyingFields = ['mirror', 'sources', 'republish'];
 const unservedFields = [
-  ...copyingFields,
+  'mirror',
+  'sources',
+  'republish',
   'placement',
   'subject_transform',
   'sealed',
   'no_ack',
   'first_seq',
   'discard_new_per_subject',
+  'consumer_limits',
+  'allow_msg_counter',
+  'allow_atomic',
+  'allow_batched',
+  'allow_msg_schedules',
 ];
+/** The settings without effect that a program chooses. Clients set the others as they like, so those never conflict. */
+const chosenFields = ['storage', 'compression', 'num_replicas', 'discard'] as const;
 
 /** Clients send null, false, 0 or an empty value for a field that the program has not set. */
 const isSet = (value: unknown): boolean =>
@@ -56,12 +69,14 @@ export function wantedSettings(config: StreamConfig): WantedSettings | Refusal {
   if (notNumber !== undefined) return badRequest(`${notNumber} is not a number`);
   const mistyped = mistypedField(config);
   if (mistyped !== undefined) return badRequest(`${mistyped} has the wrong type`);
+  const misspelt = misspeltField(config);
+  if (misspelt !== undefined) return invalidJson(`${misspelt} has an unknown value`);
   const wrong = labelSettings.find(
     (setting) => config[setting.name] != null && !hasSettingType(setting, config[setting.name]),
   );
   if (wrong !== undefined) return badRequest(`${wrong.name} must be ${wrong.expected}`);
   const { description, metadata: given } = config as Pick<WantedSettings, 'description' | 'metadata'>;
-  const metadata = withoutEcho(given);
+  const metadata = withoutLevels(withoutEcho(given));
   const markerTtlMs = Math.ceil(limitOf(config.subject_delete_marker_ttl) / nanosecondsOfMs);
   return {
     ttlMs: Math.ceil(limitOf(config.max_age) / nanosecondsOfMs),
@@ -76,44 +91,60 @@ export function wantedSettings(config: StreamConfig): WantedSettings | Refusal {
 
 /** Why no bucket can have this configuration; undefined if one can. */
 export function whyUnserved(bucket: string, config: StreamConfig, replication: number): string | undefined {
-  const { name, subjects, retention, max_msgs_per_subject: versions, num_replicas: replicas } = config;
+  const { subjects, retention, max_msgs_per_subject: versions, num_replicas: replicas } = config;
   const subject = subjectOf(bucket, '>');
   const field = unservedFields.find((field) => isSet(config[field]));
   if (field !== undefined) return `a bucket of Ringraft has no ${field}`;
-  if ((name ?? streamOf(bucket)) !== streamOf(bucket)) return 'the name in the request is not that in its subject';
   if (!isDeepStrictEqual(subjects ?? [subject], [subject])) return `the only subject of this bucket is ${subject}`;
   if ((retention ?? 'limits') !== 'limits') return 'the retention of a bucket is limits';
-  if (limitOf(config.max_msgs) > 0) return 'a bucket of Ringraft has no max_msgs';
+  const limit = ['max_msgs', 'max_consumers'].find((field) => limitOf(config[field]) > 0);
+  if (limit !== undefined) return `a bucket of Ringraft has no ${limit}`;
   if (limitOf(versions ?? 1) === 0) return 'max_msgs_per_subject must be set: a bucket has no unlimited history';
   if (limitOf(replicas) > replication)
     return `every bucket of this cluster has ${replication} replicas, not ${replicas}`;
   return undefined;
 }
 
-/** Describes each requested setting that the bucket does not have. A request that sets no size accepts any. */
-export function differences(config: StreamConfig, wanted: WantedSettings, bucket: MapBucket): readonly string[] {
-  const { ttlMs, maxValueBytes, maxBytes, history = 1 } = bucket;
+/**
+ * Describes each requested setting that the bucket does not have. If clients manage the bucket, every setting counts, as in
+ * JetStream. The bucket of an administrator may have limits and labels that a program does not mention.
+ */
+export function differences(
+  config: StreamConfig,
+  wanted: WantedSettings,
+  bucket: MapBucket,
+  managesBuckets: boolean,
+): readonly string[] {
+  const { name, ttlMs, maxValueBytes, maxBytes = 0, history = 1 } = bucket;
+  const echoed = managesBuckets ? echoedIn(bucket) : undefined;
+  const differs = (asked: unknown, actual: unknown): boolean =>
+    (echoed !== undefined || Boolean(asked)) && !isDeepStrictEqual(asked, actual);
   const found: string[] = [];
   if (wanted.ttlMs !== ttlMs)
     found.push(`its time to live is ${ttlMs === 0 ? 'none' : `${ttlMs} ms`}, not ${wanted.ttlMs} ms`);
   if (wanted.history !== history) found.push(`its history is ${history}, not ${wanted.history}`);
-  if (wanted.maxValueBytes > 0 && wanted.maxValueBytes !== maxValueBytes) {
-    found.push(`its values have at most ${maxValueBytes || 'the usual'} bytes, not ${wanted.maxValueBytes}`);
-  }
-  if (wanted.maxBytes > 0 && wanted.maxBytes !== maxBytes) {
-    found.push(
-      maxBytes === undefined ? 'its size has no limit' : `it holds at most ${maxBytes} bytes, not ${wanted.maxBytes}`,
-    );
-  }
-  if (copyingFields.some((field) => isSet(config[field])))
-    found.push('it has no mirror, no sources and no republishing');
+  if (differs(wanted.maxValueBytes, maxValueBytes))
+    found.push(`its maximum value size is ${maxValueBytes || 'not set'}, not ${wanted.maxValueBytes || 'unlimited'}`);
+  if (differs(wanted.maxBytes, maxBytes))
+    found.push(`its maximum size is ${maxBytes || 'not set'}, not ${wanted.maxBytes || 'unlimited'}`);
   if (bucket.ordered === true && wanted.markerTtlMs !== bucket.markerTtlMs) found.push('its markers have another TTL');
-  const labels = { description: bucket.description, metadata: withoutEcho(bucket.metadata) };
-  for (const name of ['description', 'metadata'] as const) {
-    if (wanted[name] !== undefined && !isDeepStrictEqual(wanted[name], labels[name])) found.push(`its ${name} differs`);
+  if (differs(wanted.description, bucket.description)) found.push('its description differs');
+  if (differs(wanted.metadata, withoutLevels(withoutEcho(bucket.metadata)))) found.push('its metadata differs');
+  const asked = echoedOf(config);
+  for (const field of chosenFields) {
+    if (echoed !== undefined && echoed[field] !== asked[field])
+      found.push(`its ${field} is ${echoed[field]}, not ${asked[field]}`);
   }
-  return found;
+  const why = whyUnserved(name, withoutPlacement(config), Infinity);
+  return why === undefined ? found : [...found, why];
 }
+
+/** Replicas and placement say where data is to be kept, which is the administrator's choice for a bucket that exists. */
+export const withoutPlacement = (config: StreamConfig): StreamConfig => ({
+  ...config,
+  num_replicas: null,
+  placement: null,
+});
 
 /** The settings of an admin command that gives a bucket the requested configuration. `known` is the bucket, if it exists. */
 export function settingsFor(

@@ -1,6 +1,13 @@
 /** Describes buckets as streams: their configuration, and their state. */
-import { type ClusterMap, echoedIn, type MapBucket, withoutEcho } from '../../protocol/wire/index.js';
+import {
+  type ClusterMap,
+  echoedIn,
+  type MapBucket,
+  usualDuplicateWindow,
+  withoutEcho,
+} from '../../protocol/wire/index.js';
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
+import { withLevels } from './api-level.js';
 import { badRequest, noStream, type Refusal } from './errors.js';
 import { everyKey, messagesIn, outlinePages } from './messages.js';
 import {
@@ -15,16 +22,14 @@ import {
   unknownTime,
 } from './streams.js';
 
-function configOf(bucket: MapBucket, { replication }: ClusterMap, { managesBuckets }: StreamParts) {
+function configOf(bucket: MapBucket, { replication }: ClusterMap) {
   const { name, ttlMs, maxValueBytes, maxBytes = -1, history = 1, description, ordered, markerTtlMs } = bucket;
-  // A client that manages the bucket would send this hint back with its next update.
-  const hasHint = !managesBuckets && ordered !== true;
+  const echoed = echoedIn(bucket);
+  const hasTtls = (echoed?.allow_msg_ttl ?? true) || markerTtlMs !== undefined;
   return {
     name: streamOf(name),
-    description:
-      description ??
-      (hasHint ? `a bucket of Ringraft; the number of its values is told by kv.count.${name}` : undefined),
-    metadata: withoutEcho(bucket.metadata),
+    description,
+    metadata: withLevels(withoutEcho(bucket.metadata), Number(hasTtls)),
     subjects: [subjectOf(name, '>')],
     retention: 'limits',
     max_consumers: -1,
@@ -36,20 +41,21 @@ function configOf(bucket: MapBucket, { replication }: ClusterMap, { managesBucke
     discard: 'new',
     storage: 'file',
     num_replicas: replication,
-    duplicate_window: 0,
+    duplicate_window: usualDuplicateWindow(ttlMs * nanosecondsOfMs),
+    compression: 'none',
+    consumer_limits: {},
     allow_direct: true,
     mirror_direct: false,
     sealed: false,
     deny_delete: true,
     deny_purge: ordered !== true,
     allow_rollup_hdrs: true,
-    allow_msg_ttl: true,
     subject_delete_marker_ttl: markerTtlMs && markerTtlMs * nanosecondsOfMs,
-    ...echoedIn(bucket),
+    ...echoed,
+    allow_msg_ttl: hasTtls,
   };
 }
 
-/** Also stands in for the state of a sharded bucket, whose real values would need a scan whenever a client opens it. */
 const emptyState = {
   messages: 0,
   bytes: 0,
@@ -60,33 +66,45 @@ const emptyState = {
   consumer_count: 0,
 };
 
+/** nats-server leaves out these two if they are 0. */
+type State = typeof emptyState & { readonly num_subjects?: number; readonly num_deleted?: number };
+
 /** After this many pages of hidden markers, `first_seq` is only a lower bound. */
 const maxPagesForFirst = 4;
 
-async function stateOf({ ordered }: StreamParts, bucket: OrderedBucket): Promise<typeof emptyState> {
-  let state = emptyState;
+async function stateOf({ ordered }: StreamParts, bucket: OrderedBucket): Promise<State> {
+  let state: State = emptyState;
   let pages = 0;
   for await (const page of outlinePages(ordered, bucket, everyKey, { maxCount: 1 })) {
     const { revision, writtenAtMs, versions, keys, bytes } = page.head;
     const [first] = messagesIn(page, bucket);
     const skipped = versions === 0 ? revision : page.upTo;
+    const firstRevision = first?.revision ?? (skipped && skipped + 1);
+    const gaps = versions === 0 ? 0 : revision - firstRevision + 1 - versions;
     state = {
-      ...{ ...emptyState, messages: versions, bytes, num_subjects: keys },
-      ...{ first_seq: first?.revision ?? (skipped && skipped + 1), first_ts: timeOf(first?.writtenAtMs) },
+      ...{ ...emptyState, messages: versions, bytes },
+      ...{ first_seq: firstRevision, first_ts: timeOf(first?.writtenAtMs) },
       ...{ last_seq: revision, last_ts: timeOf(writtenAtMs) },
+      ...(keys > 0 && { num_subjects: keys }),
+      ...(gaps > 0 && { num_deleted: gaps }),
     };
     if (first !== undefined || versions === 0 || ++pages > maxPagesForFirst) break;
   }
   return state;
 }
 
+/** Each key counts as one message. The sequences stay 0, because the revisions of two keys have no order. */
+async function shardedStateOf({ counts }: StreamParts, bucket: MapBucket, map: ClusterMap): Promise<State> {
+  const { keys, bytes } = await counts.of(bucket, map);
+  return { ...emptyState, messages: keys, bytes, ...(keys > 0 && { num_subjects: keys }) };
+}
+
 /** `isNew`: the bucket was just created, so it is empty. */
 export const infoOf = async (bucket: MapBucket, map: ClusterMap, parts: StreamParts, isNew = false) => ({
-  config: configOf(bucket, map, parts),
+  config: configOf(bucket, map),
   created: timeOf(bucket.createdAtMs),
-  state: isOrdered(bucket) && !isNew ? await stateOf(parts, bucket) : emptyState,
-  // JetStream has no such field. It keeps `kvctl move-in` from taking a cluster for the source.
-  served_by: 'ringraft',
+  state: isNew ? emptyState : await (isOrdered(bucket) ? stateOf(parts, bucket) : shardedStateOf(parts, bucket, map)),
+  ts: timeOf(parts.clock.wallMs()),
 });
 
 export type StreamInfo = Awaited<ReturnType<typeof infoOf>>;
@@ -94,19 +112,25 @@ export type StreamInfo = Awaited<ReturnType<typeof infoOf>>;
 export async function streamInfo(
   parts: StreamParts,
   stream: string,
-  { subjects_filter: filter }: { readonly subjects_filter?: unknown },
+  request: { readonly subjects_filter?: unknown; readonly deleted_details?: unknown },
 ): Promise<StreamInfo | Refusal> {
   const name = bucketOf(stream);
   if (name === undefined) return noStream;
   const { map } = await parts.client.map();
   return onBucket(parts.client, name, async (bucket) => {
     if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.INFO', bucket);
+    const info = await infoOf(bucket, map, parts);
+    const { num_subjects: keys, num_deleted: gaps }: State = info.state;
     // A user that is limited to some keys may ask for the info.
-    if (filter && isOrdered(bucket)) return badRequest('subjects_filter is not served: list the keys with a consumer');
-    return infoOf(bucket, map, parts);
+    if (request.subjects_filter && keys)
+      return badRequest('subjects_filter is not served: list the keys with a consumer');
+    if (request.deleted_details && gaps) return badRequest('deleted_details is not served');
+    return info;
   });
 }
 
-/** The buckets that JetStream clients can use. */
+/** The buckets that JetStream clients can use, sorted by name. */
 export const streamsIn = ({ buckets }: ClusterMap): readonly MapBucket[] =>
-  buckets.filter(({ isRemoved, merging }) => !isRemoved && merging === undefined);
+  buckets
+    .filter(({ isRemoved, merging }) => !isRemoved && merging === undefined)
+    .sort((one, other) => (one.name < other.name ? -1 : 1));

@@ -1,9 +1,11 @@
 /** Presents buckets to JetStream clients as streams whose subjects are the keys. */
 
+import type { Clock } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { OrderedReads } from '../watch/index.js';
 import { type Refusal, unserved } from './errors.js';
+import type { ShardedCounts } from './sharded-counts.js';
 
 const streamPrefix = 'KV_';
 export const nanosecondsOfMs = 1_000_000;
@@ -50,8 +52,13 @@ export const leaderlessRefusal = (operation: string, { name }: MapBucket): Refus
 export type StreamParts = {
   readonly client: RingraftClient;
   readonly ordered: Pick<OrderedReads, 'read'>;
+  readonly counts: Pick<ShardedCounts, 'of'>;
+  readonly clock: Clock;
   /** Whether requests may create, change and remove buckets. */
   readonly managesBuckets: boolean;
 };
+
+/** All that writes and purges need. */
+export type WriteParts = Pick<StreamParts, 'client' | 'ordered'>;
 
 export { onBucket } from '../../client/core/index.js';

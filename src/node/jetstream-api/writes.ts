@@ -1,120 +1,74 @@
-/**
- * Writes from JetStream clients, which publish to the subject of a key. Their headers become conditions and options.
- */
+/** Writes from JetStream clients, which publish to the subject of a key. */
 
-import { afterEffect, emptyBytes, messageTtlOf } from '../../base/index.js';
-import { type WriteOptions, writeOperation } from '../../client/core/index.js';
+import { afterEffect, emptyBytes } from '../../base/index.js';
+import { writeOperation } from '../../client/core/index.js';
 import { orderedCallsOf, orderedWriteOperation, type Submit, stampedCallsOf } from '../../client/routing/index.js';
-import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   filterOfAll,
   hasWildcards,
   type MapBucket,
-  Mark,
   type Operation,
   OperationKind,
   unfitForSubject,
 } from '../../protocol/wire/index.js';
 import { isOrdered } from '../watch/index.js';
-import { badRequest, otherStream, type Refusal } from './errors.js';
+import { badRequest, type Refusal, rollupFailed } from './errors.js';
 import { fenceOperation } from './ordering/fences.js';
 import type { WritePlan } from './ordering/write-chain.js';
 import type { WriteOrder } from './ordering/write-order.js';
 import { dropMessages, dropMessagesWith } from './purges.js';
 import type { Arrival } from './receiver/tenure.js';
-import { firstToken, leaderlessRefusal, onBucket, type StreamParts, streamOf } from './streams.js';
-
-const headerNames = {
-  operation: 'KV-Operation',
-  rollup: 'Nats-Rollup',
-  lastSequence: 'Nats-Expected-Last-Subject-Sequence',
-  stream: 'Nats-Expected-Stream',
-  messageId: 'Nats-Msg-Id',
-  ttl: 'Nats-TTL',
-  /** nats-server adds this to a request that it imports from another account. It asks for nothing. */
-  origin: 'Nats-Request-Info',
-} as const;
-const known: ReadonlySet<string> = new Set(Object.values(headerNames));
-
-type WriteRequest = {
-  readonly key: string;
-  /** The value, or the marker of a removal. */
-  readonly what: Buffer | Mark;
-  readonly options: WriteOptions;
-  readonly isPurge: boolean;
-};
+import { firstToken, leaderlessRefusal, onBucket, type WriteParts, streamOf } from './streams.js';
+import { optionsIn, type WriteRequest, writeRequestOf } from './write-headers.js';
 
 type PublishAck = { readonly stream: string; readonly seq: number; readonly domain: string | undefined };
 
-/** An unknown `Nats-` header is refused. It may be a condition, and ignoring it would make the write unconditional. */
-const unknownHeader = (headers: BusHeaders): string | undefined =>
-  Object.keys(headers).find((name) => /^nats-(?!trace-)/i.test(name) && !known.has(name));
-
-/** Parses a Go duration or a number of seconds; undefined if the text is invalid or not positive. */
-const ttlOf = (text: string): number | undefined => {
-  const ms = messageTtlOf(text);
-  return ms === undefined || !(ms > 0) ? undefined : Math.ceil(ms);
-};
-
-function optionsOf(headers: BusHeaders, isDeletion: boolean): WriteOptions | Refusal {
-  const { [headerNames.lastSequence]: last, [headerNames.messageId]: requestId, [headerNames.ttl]: ttl } = headers;
-  if (last !== undefined && !/^\d{1,15}$/.test(last)) return badRequest(`${headerNames.lastSequence} is no sequence`);
-  const conditions = {
-    ...(last === undefined ? {} : { ifRevision: Number(last) }),
-    ...(requestId === undefined ? {} : { requestId }),
-  };
-  // On a deletion the TTL is that of the marker: see `markOf`.
-  if (ttl === undefined || isDeletion) return conditions;
-  const ttlMs = ttlOf(ttl);
-  return ttlMs === undefined
-    ? badRequest(`${headerNames.ttl} is no time to live: 90s, 1h30m or seconds`)
-    : { ...conditions, ttlMs };
-}
+/** The acknowledgement of a write to `target` that has failed. */
+export const refusedAck = (target: string, { error }: Refusal): Refusal & Omit<PublishAck, 'domain'> => ({
+  error,
+  stream: streamOf(firstToken(target)),
+  seq: 0,
+});
 
 /**
  * `target` is the subject after `$KV.`: a bucket and a key. Rejects with a RingraftError if the store refuses the
  * write. Writes with an `arrival` take effect in the order of the calls.
  */
 export async function write(
-  parts: StreamParts & { readonly domain: string | undefined; readonly order: WriteOrder },
+  parts: WriteParts & { readonly domain: string | undefined; readonly order: WriteOrder },
   target: string,
-  { payload, headers = {}, hasBadHeaders, arrival }: BusMessage & { readonly arrival?: Arrival | undefined },
+  message: BusMessage & { readonly arrival?: Arrival | undefined },
 ): Promise<PublishAck | Refusal> {
-  if (hasBadHeaders === true) return badRequest('the headers are malformed, or too long');
   const name = firstToken(target);
-  const key = target.slice(name.length + 1);
-  const unfit = key === '' ? 'an empty token' : unfitForSubject(key);
-  if (unfit !== undefined) return badRequest(`a key with ${unfit} does not fit into a subject`);
-  const unknown = unknownHeader(headers);
-  if (unknown !== undefined)
-    return badRequest(`header ${unknown.slice(0, 80)} means nothing to a key-value bucket of Ringraft`);
-  const { [headerNames.operation]: operation = 'PUT', [headerNames.stream]: expected } = headers;
-  if (!['PUT', 'DEL', 'PURGE'].includes(operation)) return badRequest(`${headerNames.operation} is PUT, DEL or PURGE`);
-  const stream = streamOf(name);
-  if (expected !== undefined && expected !== stream) return otherStream;
-  const isDeletion = operation !== 'PUT';
-  const options = optionsOf(headers, isDeletion);
-  if ('error' in options) return options;
-  const request = {
-    key,
-    options,
-    what: isDeletion ? markOf(operation, headers) : payload,
-    isPurge: operation === 'PURGE',
+  const request = requestIn(name, target.slice(name.length + 1), message);
+  if ('error' in request) return refusedAck(target, request);
+  const { arrival } = message;
+  let written: MapBucket | undefined;
+  const refusalFor = (bucket: MapBucket): Refusal | undefined => {
+    written = bucket;
+    return refusalIn(bucket, request);
   };
   const seq = await (arrival === undefined
-    ? onBucket(
-        parts.client,
-        name,
-        async (bucket) => refusalIn(bucket, request) ?? writeUnstamped(parts, bucket, request),
-      )
-    : parts.order.write(name, key, arrival, (bucket) => refusalIn(bucket, request) ?? planOf(parts, bucket, request)));
-  return typeof seq === 'number' ? { stream, seq, domain: parts.domain } : seq;
+    ? onBucket(parts.client, name, async (bucket) => refusalFor(bucket) ?? writeUnstamped(parts, bucket, request))
+    : parts.order.write(name, request.key, arrival, (bucket) => refusalFor(bucket) ?? planOf(parts, bucket, request)));
+  if (typeof seq !== 'number') return refusedAck(target, seq);
+  if (request.isRollup) await rollUp(parts, written as MapBucket, request.key, seq);
+  return { stream: streamOf(name), seq, domain: parts.domain };
 }
 
-/** A marker has no TTL of its own. One that asks for a TTL stays for the bucket's `markerTtlMs`. */
-function markOf(operation: string, headers: BusHeaders): Mark {
-  if (operation === 'DEL') return Mark.Plain;
-  return headers[headerNames.ttl] === undefined ? Mark.Purge : Mark.Transient;
+function requestIn(bucket: string, key: string, message: BusMessage): WriteRequest | Refusal {
+  if (message.hasBadHeaders === true) return badRequest('the headers are malformed, or too long');
+  const unfit = key === '' ? 'an empty token' : unfitForSubject(key);
+  if (unfit !== undefined) return badRequest(`a key with ${unfit} does not fit into a subject`);
+  return writeRequestOf(bucket, key, message.payload, message.headers ?? {});
+}
+
+/** Removes the key's versions before the one that was just written. Later writes are not affected, so it needs no stamp. */
+async function rollUp({ client }: WriteParts, bucket: MapBucket, key: string, below: number): Promise<void> {
+  if (!isOrdered(bucket) || (bucket.history ?? 1) === 1) return;
+  for (const outcome of await orderedCallsOf(client).trim(bucket, [{ key: Buffer.from(key), below }]))
+    if (!outcome.ok) throw afterEffect(outcome.error, 'the message was stored');
 }
 
 /** In JetStream, a purge of a key with wildcards also removes the keys that match. */
@@ -122,9 +76,11 @@ const purgesMatches = ({ key, isPurge }: WriteRequest): boolean => isPurge && ha
 
 function refusalIn(bucket: MapBucket, request: WriteRequest): Refusal | undefined {
   if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.', bucket);
+  if (request.isRollup && !isOrdered(bucket) && (bucket.history ?? 1) > 1)
+    return rollupFailed('rollup not permitted: in a bucket that is not ordered, only a purge removes older versions');
   if (!isOrdered(bucket) || !purgesMatches(request)) return undefined;
   // NATS lets a user with a permission for one token (`*`) publish to `>`.
-  return request.key.split('.').includes('>') || request.options.ifRevision !== undefined
+  return request.key.split('.').includes('>') || request.conditions.ifRevision !== undefined
     ? badRequest('a purge of several keys has no > and no expected sequence: purge the stream with a filter')
     : undefined;
 }
@@ -136,9 +92,10 @@ const afterPurge = <T>(purged: number, marking: Promise<T>): Promise<T> =>
     : marking.catch((error) => Promise.reject(afterEffect(error, 'the matching keys were purged')));
 
 /** While every node receives, the writes that reach one node keep their order unless one must wait or be retried. */
-async function writeUnstamped(parts: StreamParts, bucket: MapBucket, request: WriteRequest): Promise<number> {
+async function writeUnstamped(parts: WriteParts, bucket: MapBucket, request: WriteRequest): Promise<number> {
   const { client } = parts;
-  const { key, what, options, isPurge } = request;
+  const { key, what, isPurge } = request;
+  const options = optionsIn(bucket, request);
   if (isOrdered(bucket)) {
     const purged = purgesMatches(request) ? await dropMessages(parts, bucket, filterOfAll([key]), (all) => all) : 0;
     return afterPurge(purged, orderedCallsOf(client).write(bucket, key, what, options));
@@ -150,8 +107,9 @@ async function writeUnstamped(parts: StreamParts, bucket: MapBucket, request: Wr
   return revision;
 }
 
-function planOf(parts: StreamParts, bucket: MapBucket, request: WriteRequest): WritePlan {
-  const { key, what, options, isPurge } = request;
+function planOf(parts: WriteParts, bucket: MapBucket, request: WriteRequest): WritePlan {
+  const { key, what, isPurge } = request;
+  const options = optionsIn(bucket, request);
   if (!isOrdered(bucket)) {
     const removal = isPurge ? OperationKind.Purge : OperationKind.Delete;
     return typeof what === 'number'

@@ -27,14 +27,35 @@ export type Echoed = typeof defaults;
 const names = Object.keys(defaults) as readonly (keyof Echoed)[];
 const usualDuplicateWindowNs = 120e9;
 
+const words: Partial<Record<keyof Echoed, readonly unknown[]>> = {
+  storage: ['file', 'memory'],
+  compression: ['none', 's2'],
+  discard: ['old', 'new'],
+};
+
 /** The name of a field whose value has another type than JetStream's, if there is one. */
 export const mistypedField = (config: Readonly<Record<string, unknown>>): string | undefined =>
   names.find((name) => typeof (config[name] ?? defaults[name]) !== typeof defaults[name]);
 
+/** The name of a field with a word that JetStream does not know. Clients could not decode the response that repeats it. */
+export const misspeltField = (config: Readonly<Record<string, unknown>>): string | undefined =>
+  names.find((name) => config[name] && words[name]?.includes(config[name]) === false);
+
+/** The duplicate window of a stream that sets none. Both are in nanoseconds. */
+export const usualDuplicateWindow = (maxAge: number): number =>
+  Math.min(usualDuplicateWindowNs, Math.max(0, maxAge) || usualDuplicateWindowNs);
+
+/** The values that nats-server would store for a requested configuration. */
+export function echoedOf(config: Readonly<Record<string, unknown>>): Echoed {
+  const usual = { ...defaults, duplicate_window: usualDuplicateWindow(config.max_age as number) };
+  const echoed = Object.fromEntries(names.map((name) => [name, config[name] || usual[name]])) as Echoed;
+  const hasMarkers = (config.subject_delete_marker_ttl as number) > 0;
+  return hasMarkers ? { ...echoed, allow_msg_ttl: true, allow_rollup_hdrs: true } : echoed;
+}
+
 /** The values as a compact list, since all labels of the cluster share one message. */
 export function encodeEchoed(config: Readonly<Record<string, unknown>>): string {
-  const usualWindow = Math.min(usualDuplicateWindowNs, Math.max(0, config.max_age as number) || usualDuplicateWindowNs);
-  const values = names.map((name) => config[name] || (name === 'duplicate_window' ? usualWindow : defaults[name]));
+  const values = Object.values(echoedOf(config));
   return JSON.stringify(values.map((value) => (typeof value === 'boolean' ? Number(value) : value)));
 }
 

@@ -11,13 +11,31 @@ export type KeyFilter = {
   readonly matches: (key: string) => boolean;
 };
 
-function matchesTokens(pattern: readonly string[], key: string): boolean {
-  const tokens = key.split('.');
-  for (const [at, wanted] of pattern.entries()) {
-    if (wanted === '>') return tokens.length > at;
-    if (tokens[at] === undefined || (wanted !== '*' && wanted !== tokens[at])) return false;
+/** The only pattern of this shape that matches the key, if there is one. A shape has '' for each token that is no wildcard. */
+function maskedBy(shape: readonly string[], tokens: readonly string[]): string | undefined {
+  const fits = shape.at(-1) === '>' ? tokens.length >= shape.length : tokens.length === shape.length;
+  return fits ? shape.map((wildcard, at) => wildcard || tokens[at]).join('.') : undefined;
+}
+
+/** Patterns with their wildcards in the same places share one look-up, so a key costs the same for one as for a thousand. */
+function matcherOf(patterns: readonly (readonly string[])[]): KeyFilter['matches'] {
+  const shapes = new Map<string, readonly string[]>();
+  const texts = new Set<string>();
+  for (const pattern of patterns) {
+    const shape = pattern.map((token) => (token === '*' || token === '>' ? token : ''));
+    if (shape.some(Boolean)) shapes.set(shape.join('.'), shape);
+    texts.add(pattern.join('.'));
   }
-  return tokens.length === pattern.length;
+  if (texts.has('>')) return () => true;
+  return (key) => {
+    if (texts.has(key)) return true;
+    const tokens = shapes.size === 0 ? [] : key.split('.');
+    for (const shape of shapes.values()) {
+      const masked = maskedBy(shape, tokens);
+      if (masked !== undefined && texts.has(masked)) return true;
+    }
+    return false;
+  };
 }
 
 /** Tokens that all patterns begin with, up to the first wildcard. */
@@ -43,6 +61,6 @@ export function filterOfAll(all: readonly string[]): KeyFilter {
     patterns: all,
     isOneKey,
     isEverything: all.includes('>'),
-    matches: (key) => patterns.some((pattern) => matchesTokens(pattern, key)),
+    matches: matcherOf(patterns),
   };
 }

@@ -47,6 +47,8 @@ export const receptionSubject = (cluster: string, node: NodeId, connection = 'an
 /** Requests for a JetStream consumer that another node received. The node that has the consumer subscribes. */
 export const consumerSubject = (cluster: string, bucket: string, name: string): string =>
   `_kv.${cluster}.consumer.${bucket}.${name}`;
+/** Requests for the names of the JetStream consumers that one node has. */
+export const consumerNamesSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.consumers.${node}`;
 /**
  * The prefix, with its trailing dot, that a reply subject shares with the other inboxes of its client. Clients append one
  * or two tokens to their inbox prefix, so two are cut, but never a token that names a user of `kvctl init --secure`.

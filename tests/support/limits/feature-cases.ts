@@ -290,6 +290,15 @@ export const featureCases: LimitCases = {
     file: 'tests/unit/node/jetstream-api/consumers.test.ts',
     title: 'a stalled consumer gives way',
   },
+  'configurations of JetStream consumers': {
+    file: 'tests/unit/node/jetstream-api/consumers.test.ts',
+    title: 'large configurations share a budget',
+  },
+  'one batched JetStream get': { file: 'tests/system/jetstream-requests.test.ts', title: 'a batch ends at 4 MiB' },
+  'keys that a node counts for the JetStream status of a sharded bucket': {
+    file: 'tests/unit/node/jetstream-api/sharded-counts.test.ts',
+    title: 'beyond 100,000 keys',
+  },
   'waiting pull requests': { file: 'tests/unit/node/jetstream-api/pull.test.ts', title: 'and 16,384 at a node' },
   'buckets ever created': { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: 'and 65,534 in a life' },
   shards: {

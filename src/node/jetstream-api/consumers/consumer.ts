@@ -18,7 +18,7 @@ import {
 import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
 import { statusLineOf } from '../answers.js';
 import { unsendableWords } from '../messages.js';
-import { nanosecondsAt, streamOf, subjectOf, unknownTime } from '../streams.js';
+import { nanosecondsAt, streamOf, subjectOf, timeOf, unknownTime } from '../streams.js';
 import type { Entry } from './entries.js';
 import type { Interest } from './interest.js';
 import type { ConsumerSettings } from './settings.js';
@@ -113,12 +113,12 @@ export abstract class Consumer {
 
   /** JetStream's `ConsumerInfo`. */
   get info(): object {
-    const { name, config } = this.settings;
-    const delivered = { consumer_seq: this.sequence, stream_seq: this.revision };
+    const { name, config, startRevision } = this.settings;
+    const delivered = { consumer_seq: this.sequence, stream_seq: this.revision || Math.max(0, startRevision - 1) };
     return {
       ...{ stream_name: this.stream, name, created: new Date(this.createdMs).toISOString(), config },
       ...{ delivered, ack_floor: delivered, num_ack_pending: 0, num_redelivered: 0, num_pending: this.pending },
-      ...this.ownInfo,
+      ...{ ...this.ownInfo, ts: timeOf(this.parts.clock.wallMs()) },
     };
   }
 

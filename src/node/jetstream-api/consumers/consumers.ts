@@ -6,17 +6,19 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import { type Clock, isRingraftError, type Logger, pause, RingraftError } from '../../../base/index.js';
+import { type Clock, isRingraftError, type Logger, type NodeId, pause, RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { Bus, BusSubscription, LeafPort, MessageStatus } from '../../../protocol/transport/index.js';
 import { Inbox } from '../../../protocol/transport/index.js';
 import { bucketNamePattern, consumerSubject, leafAuthorization, type MapBucket } from '../../../protocol/wire/index.js';
 import { isOrdered } from '../../watch/index.js';
 import { badRequest, noConsumer, noStream, type Refusal, unserved } from '../errors.js';
+import { MessageSearch } from '../message-search.js';
 import { bucketOf, leaderlessRefusal, onBucket } from '../streams.js';
 import { Budget } from './budget.js';
 import type { Consumer, ConsumerParts } from './consumer.js';
 import { Interest, reachesInbox } from './interest.js';
+import { namesAt, serveNames } from './names.js';
 import { OrderedSource } from './ordered-source.js';
 import { PullConsumer } from './pull.js';
 import { badPull, maxPullRequestBytes } from './pull-request.js';
@@ -40,14 +42,27 @@ export type ConsumersParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly cluster: string;
+  /** Without it, the node does not tell the names of its consumers. */
+  readonly nodeId?: NodeId | undefined;
   readonly mayAnswer: (subject: string) => boolean;
-  /** The memory for all listings, and as much again for the pages being delivered. */
+  /** The memory for all listings, and as much again for the pages being delivered and for large configurations. */
   readonly maxBytes: number;
 };
 
-type Held = { readonly consumer: Consumer; readonly subscription: BusSubscription };
+type Held = {
+  readonly consumer: Consumer;
+  readonly subscription: BusSubscription;
+  /** What its configuration has charged to the budget. */
+  readonly chargedBytes: number;
+};
 
 const maxConsumers = 4096;
+/** The number of consumers bounds the memory of configurations up to this size. Larger ones are charged to a budget. */
+const maxFreeConfigBytes = 16 * 1024;
+/** A configuration is kept both as it was sent and as a filter, in strings with their own overhead. */
+const memoryPerConfigByte = 8;
+/** The fields of a consumer's info besides its configuration. */
+const besideConfigBytes = 1024;
 const maxWaitingPulls = 16_384;
 /** How long a creation waits for the leaf connection, which follows the node's start or a server's restart. */
 const leafWaitMs = 2500;
@@ -68,7 +83,9 @@ export class Consumers {
   private readonly waitingSlots = { free: maxWaitingPulls };
   private readonly link: Pick<ConsumerParts, 'leaf' | 'interest'> | undefined;
   private readonly budgets: Pick<SourceParts, 'listingBudget' | 'pageBudget'>;
+  private readonly configBudget: Budget;
   private readonly inbox: Inbox;
+  private readonly namesSubscription: BusSubscription | undefined;
   private opening = 0;
   private warnedMs = -Infinity;
 
@@ -77,12 +94,31 @@ export class Consumers {
       listingBudget: new Budget(parts.maxBytes, () => this.endOldest('isIdle')),
       pageBudget: new Budget(parts.maxBytes, () => this.endOldest('isStuck')),
     };
+    this.configBudget = new Budget(parts.maxBytes, () => this.endOldest('isIdle'));
     this.inbox = new Inbox(parts.bus, parts.clock);
+    this.namesSubscription =
+      parts.nodeId && serveNames(parts.bus, parts.cluster, parts.nodeId, (bucket) => this.namesIn(bucket));
     this.link = parts.leaf && { leaf: parts.leaf, interest: new Interest(parts.leaf) };
   }
 
   private get all(): readonly Consumer[] {
     return [...this.held.values()].map(({ consumer }) => consumer);
+  }
+
+  private namesIn(bucket: string): readonly string[] {
+    const root = consumerSubject(this.parts.cluster, bucket, '');
+    return [...this.held.keys()].flatMap((subject) => (subject.startsWith(root) ? subject.slice(root.length) : []));
+  }
+
+  /** The sorted names of a stream's consumers on all nodes. */
+  async names(stream: string): Promise<readonly string[] | Refusal> {
+    const { client, cluster } = this.parts;
+    const name = bucketOf(stream);
+    if (name === undefined) return noStream;
+    const [{ map }] = await Promise.all([client.map(), client.bucketNamed(name)]);
+    const nodes = map.nodes.filter(({ condition }) => condition !== 'down');
+    const lists = await Promise.all(nodes.map(({ id }) => namesAt(this.inbox, cluster, id, name)));
+    return [...new Set(lists.flat())].sort();
   }
 
   /** Returns false if there is no such consumer. */
@@ -100,7 +136,7 @@ export class Consumers {
    * Rejects with a RingraftError if the store refuses the listing.
    */
   async create(rest: string, config: unknown, flowRoot: string, replyTo: string): Promise<object | Refusal> {
-    const { client, mayAnswer } = this.parts;
+    const { bus, client, mayAnswer } = this.parts;
     const [stream = '', name, ...filter] = rest.split('.');
     const bucketName = bucketOf(stream);
     if (bucketName === undefined || !bucketNamePattern.test(bucketName)) return noStream;
@@ -112,14 +148,27 @@ export class Consumers {
     if ('error' in settings) return settings;
     if (settings.type === 'push' && !mayAnswer(settings.deliverSubject))
       return badRequest('deliver_subject is a subject of the cluster itself');
+    const configBytes = Buffer.byteLength(JSON.stringify(settings.config));
+    if (configBytes + besideConfigBytes > bus.maxPayloadBytes)
+      return badRequest(`config does not fit into a response of ${bus.maxPayloadBytes} bytes`);
     const bucket = await client.bucketNamed(bucketName);
     if (bucket.merging !== undefined) return leaderlessRefusal('CONSUMER.CREATE', bucket);
+    if (settings.seek !== undefined && !isOrdered(bucket) && !(settings.seek === 'last' && settings.filter.isOneKey))
+      return unserved(
+        'CONSUMER.CREATE',
+        'deliver_policy by_start_time, or last of several keys, requires an ordered bucket',
+      );
     await this.untilDeliverable(leaf, () => isHidden(leaf, settings, replyTo));
     if (this.held.size + this.opening >= maxConsumers && !this.endOldest('isIdle')) {
       throw new RingraftError('BUSY', `this node has ${maxConsumers} consumers`);
     }
-    const source = await onBucket(client, bucketName, (current) => this.open(current, settings));
-    return this.add(link, flowRoot, bucketName, settings, source);
+    const chargedBytes = configBytes > maxFreeConfigBytes ? configBytes * memoryPerConfigByte : 0;
+    this.configBudget.charge(chargedBytes);
+    const source = await onBucket(client, bucketName, (current) => this.open(current, settings)).catch((error) => {
+      this.configBudget.release(chargedBytes);
+      throw error;
+    });
+    return this.add(link, flowRoot, bucketName, settings, source, chargedBytes);
   }
 
   /** Throws UNREACHABLE after a short wait. Clients retry this error, and no refusal of the request itself. */
@@ -138,17 +187,29 @@ export class Consumers {
     throw new RingraftError('UNREACHABLE', `this node cannot deliver: ${leaf.problem ?? hiddenClient}`);
   }
 
-  private async open(bucket: MapBucket, settings: ConsumerSettings): Promise<Source> {
+  /** Turns a start at the last match or at a time into one that a source knows. */
+  private async withStart(bucket: MapBucket, settings: ConsumerSettings): Promise<ConsumerSettings> {
+    const { seek, filter } = settings;
+    if (!isOrdered(bucket)) return { ...settings, start: 'newest' };
+    const search = new MessageSearch({ clock: this.parts.clock, ordered: this.parts.watches.ordered }, bucket);
+    if (typeof seek === 'object') return { ...settings, startRevision: await search.revisionAt(seek.timeMs) };
+    const { version, upTo } = await search.last(filter, true);
+    return { ...settings, startRevision: version?.revision ?? upTo + 1 };
+  }
+
+  private async open(bucket: MapBucket, asked: ConsumerSettings): Promise<Source> {
     const parts = { ...this.parts, ...this.budgets };
-    const source = isOrdered(bucket)
-      ? new OrderedSource(parts, bucket, settings)
-      : new EntrySource(parts, bucket, settings);
+    let source: Source | undefined;
     this.opening++;
     try {
+      const settings = asked.seek === undefined ? asked : await this.withStart(bucket, asked);
+      source = isOrdered(bucket)
+        ? new OrderedSource(parts, bucket, settings)
+        : new EntrySource(parts, bucket, settings);
       await source.open();
       return source;
     } catch (error) {
-      source.close();
+      source?.close();
       throw error;
     } finally {
       this.opening--;
@@ -162,6 +223,7 @@ export class Consumers {
     bucket: string,
     settings: PushSettings | PullSettings,
     source: Source,
+    chargedBytes: number,
   ): object {
     const { bus, cluster } = this.parts;
     const subject = consumerSubject(cluster, bucket, settings.name);
@@ -179,14 +241,16 @@ export class Consumers {
         if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
       });
     });
-    this.held.set(subject, { consumer, subscription });
+    this.held.set(subject, { consumer, subscription, chargedBytes });
     const { info } = consumer;
     consumer.start();
     return info;
   }
 
   private remove(subject: string): void {
-    this.held.get(subject)?.subscription.unsubscribe();
+    const held = this.held.get(subject);
+    held?.subscription.unsubscribe();
+    this.configBudget.release(held?.chargedBytes ?? 0);
     this.held.delete(subject);
   }
 
@@ -283,6 +347,7 @@ export class Consumers {
     const isListing = (): boolean => this.all.some((consumer) => consumer.isListing);
     for (let waitedMs = 0; isListing() && waitedMs < finishMs; waitedMs += pollMs) await pause(clock, pollMs);
     for (const consumer of this.all) consumer.end('lost');
+    this.namesSubscription?.unsubscribe();
     this.inbox.close();
   }
 }

@@ -101,7 +101,7 @@ export class OrderedSource implements Source {
     const { isHeadersOnly } = this.settings;
     const entries = this.selected(page).map((version): Entry => {
       const { kind, key, revision, value, valueBytes, writtenAtMs } = version;
-      const shown = { op: changeWords[kind], key: key.toString(), headers: headersOf(version) };
+      const shown = { op: changeWords[kind], key: key.toString(), headers: headersOf(version, this.bucket) };
       return { ...shown, revision, valueBytes, writtenAtMs, value: isHeadersOnly ? undefined : value };
     });
     const buffer = [...this.buffer, ...entries];

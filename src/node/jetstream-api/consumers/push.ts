@@ -60,7 +60,7 @@ export class PushConsumer extends Consumer {
   }
 
   protected get ownInfo(): object {
-    return { num_waiting: 0, push_bound: this.hasSubscriber };
+    return { num_waiting: 0, ...(this.hasSubscriber && { push_bound: true }) };
   }
 
   start(): void {

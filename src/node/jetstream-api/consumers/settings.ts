@@ -1,6 +1,8 @@
 /** Validates the request that creates a consumer. Only ephemeral consumers without acknowledgements are served. */
 import { filterOfAll, inboxRootOf, type KeyFilter, unfitForSubject } from '../../../protocol/wire/index.js';
-import { badRequest, filterMismatch, pushOnly, type Refusal, unserved } from '../errors.js';
+import { withLevels } from '../api-level.js';
+import { badRequest, filterMismatch, invalidPolicy, pushOnly, type Refusal, unserved } from '../errors.js';
+import { type Body, type FieldTypes, firstMsFrom, setFieldsOf } from '../request-fields.js';
 import { keyOf } from '../streams.js';
 
 /**
@@ -14,6 +16,8 @@ export type ConsumerSettings = {
   readonly start: Start;
   /** With `resumed`: the revision after the last one that the client has received. */
   readonly startRevision: number;
+  /** With `resumed`: the start is yet to be looked up, as the last match or the first message from a time on. */
+  readonly seek?: 'last' | { readonly timeMs: number };
   readonly filter: KeyFilter;
   readonly isHeadersOnly: boolean;
   /** How long the consumer is kept without a subscriber or a pull request. */
@@ -51,14 +55,39 @@ export type Named = {
   readonly replyTo: string;
 };
 
-type Config = Readonly<Record<string, unknown>>;
+/** The fields of nats-server's `ConsumerConfig` that are set, with their types checked. */
+type Config = Body;
 
-export const consumerNamePattern = /^[\w-]{1,128}$/;
+const configFields: FieldTypes = {
+  ...{ name: 'text', durable_name: 'text', description: 'text', metadata: 'labels' },
+  ...{ deliver_policy: 'text', opt_start_seq: 'count', opt_start_time: 'time', replay_policy: 'text' },
+  ...{ filter_subject: 'text', filter_subjects: 'texts', headers_only: 'flag' },
+  ...{ ack_policy: 'text', ack_wait: 'number', max_deliver: 'number', backoff: 'numbers', max_ack_pending: 'number' },
+  ...{ deliver_subject: 'text', deliver_group: 'text', idle_heartbeat: 'number', flow_control: 'flag' },
+  ...{ max_waiting: 'number', max_batch: 'number', max_expires: 'number', max_bytes: 'number' },
+  ...{ inactive_threshold: 'number', num_replicas: 'number', mem_storage: 'flag', direct: 'flag' },
+  ...{ rate_limit_bps: 'number', sample_freq: 'text', pause_until: 'text', priority_groups: 'texts' },
+};
+
+/** nats-server takes a negative number in these fields for 0. */
+const unsetIfNegative = [
+  'idle_heartbeat',
+  'inactive_threshold',
+  'max_waiting',
+  'max_batch',
+  'max_expires',
+  'max_bytes',
+];
+
+/** The printable ASCII names that nats-server allows, but without `@`, at which it would cut the subject of a message. */
+export const consumerNamePattern = /^(?:(?![.*>\\/@])[!-~]){1,255}$/;
 
 const starts: ReadonlyMap<unknown, Start> = new Map([
   ['all', 'history'],
   ['last_per_subject', 'newest'],
   ['by_start_sequence', 'resumed'],
+  ['by_start_time', 'resumed'],
+  ['last', 'resumed'],
   ['new', 'nothing'],
 ] as const);
 
@@ -69,8 +98,6 @@ const usualInactiveMs = 5000;
 const usualMaxWaiting = 512;
 /** Clients ask for minutes, and do not delete the push consumer of a finished `keys`. They recreate one that is gone. */
 const maxInactiveMs = 60_000;
-/** The configuration is kept for as long as the consumer. */
-const maxConfigBytes = 16 * 1024;
 const maxSubjectLength = 1024;
 
 const refuse = (what: string): Refusal => unserved('CONSUMER.CREATE', what);
@@ -83,27 +110,51 @@ export const isLiteralSubject = (subject: unknown): subject is string =>
   !/[\s*>]/.test(subject) &&
   unfitForSubject(subject) === undefined;
 
-const isScalar = (value: unknown): boolean => typeof value !== 'object' || value === null;
-
-/** No setting is nested more deeply than a list or a map of scalars. Anything deeper is not safe to encode. */
-const isShallow = (config: object): boolean =>
-  Object.values(config).every((value) => isScalar(value) || Object.values(value).every(isScalar));
+/** Fills in the defaults of nats-server. */
+function configOf(given: object): { readonly config: Config } | Refusal {
+  const checked = setFieldsOf(given as Body, configFields);
+  if ('error' in checked) return checked;
+  const isSet = ([name, value]: [string, unknown]): boolean =>
+    !(unsetIfNegative.includes(name) && (value as number) < 0);
+  const fields = Object.fromEntries(Object.entries(checked.fields).filter(isSet));
+  const config = {
+    ...{ deliver_policy: 'all', ack_policy: 'none', replay_policy: 'instant', max_deliver: -1, num_replicas: 0 },
+    ...{ inactive_threshold: usualInactiveMs * nanosecondsPerMs, ...fields },
+    ...(fields.deliver_policy === 'undefined' && { deliver_policy: 'all' }),
+    metadata: withLevels(fields.metadata as Record<string, string> | undefined, 0),
+  };
+  return { config };
+}
 
 function unservedIn(config: Config): string | undefined {
-  const setting = ['durable_name', 'deliver_group', 'rate_limit_bps', 'pause_until'].find((name) => config[name]);
+  const unservedFields = ['durable_name', 'deliver_group', 'rate_limit_bps', 'pause_until', 'priority_groups'];
+  const setting = unservedFields.find((name) => config[name]);
   if (setting !== undefined) return `a consumer of a Ringraft bucket has no ${setting}`;
-  if ([config.priority_groups ?? []].flat().length > 0) return 'a consumer of a Ringraft bucket has no priority_groups';
   if (config.ack_policy !== 'none') return 'a consumer of a Ringraft bucket needs ack_policy none';
-  if (config.replay_policy === 'original') return 'a consumer of a Ringraft bucket needs replay_policy instant';
-  if (starts.has(config.deliver_policy ?? 'all')) return undefined;
-  return `the deliver_policy of a consumer of a Ringraft bucket is one of ${[...starts.keys()].join(', ')}`;
+  if (config.replay_policy !== 'instant') return 'a consumer of a Ringraft bucket needs replay_policy instant';
+  if (starts.has(config.deliver_policy)) return undefined;
+  return `the deliver_policy of a consumer is one of ${[...starts.keys()].join(', ')}`;
+}
+
+/** A start at the first sequence or before 1970 leaves nothing out, so it is accepted with any policy. */
+function startOf(config: Config): Pick<ConsumerSettings, 'start' | 'startRevision' | 'seek'> | Refusal {
+  const { deliver_policy: policy, opt_start_seq: sequence = 0, opt_start_time: time } = config;
+  const timeMs = time === undefined ? undefined : firstMsFrom(time as string);
+  const wrong = (what: string): Refusal =>
+    invalidPolicy(
+      `consumer delivery policy is deliver ${String(policy).replaceAll('_', ' ')}, but optional start ${what}`,
+    );
+  if (policy !== 'by_start_sequence' && (sequence as number) > 1) return wrong('sequence is also set');
+  if (policy !== 'by_start_time' && (timeMs ?? 0) > 0) return wrong('time is also set');
+  const start = { start: starts.get(policy) as Start, startRevision: sequence as number };
+  if (policy === 'last') return { ...start, seek: policy };
+  if (policy !== 'by_start_time') return start;
+  return timeMs === undefined ? wrong('time is not set') : { ...start, seek: { timeMs } };
 }
 
 function filterOf({ filter_subject: one, filter_subjects: many }: Config, bucket: string): KeyFilter | Refusal {
-  const subjects = [one, many].flat().filter((subject) => subject !== undefined && subject !== null && subject !== '');
-  const filters = subjects.map((subject) =>
-    typeof subject !== 'string' ? undefined : subject === '>' ? subject : keyOf(subject, bucket),
-  );
+  const subjects = [one ?? [], many ?? []].flat().filter(Boolean) as string[];
+  const filters = subjects.map((subject) => (subject === '>' ? subject : keyOf(subject, bucket)));
   const isValid = (filter: string | undefined): filter is string =>
     filter !== undefined && unfitForSubject(filter) === undefined && !/(?:^|\.)>\./.test(filter);
   if (!filters.every(isValid)) return badRequest(`a filter is a valid subject that begins with $KV.${bucket}.`);
@@ -130,9 +181,10 @@ function pushSettingsOf(common: ConsumerSettings, config: Config): PushSettings 
 function pullSettingsOf(common: ConsumerSettings, config: Config, replyTo: string): PullSettings | Refusal {
   if (config.idle_heartbeat) return pushOnly.heartbeat;
   if (config.flow_control) return pushOnly.flowControl;
-  const isCount = (value: unknown): boolean => Number.isInteger(value) && (value as number) >= 0;
-  const wrong = ['max_waiting', 'max_batch', 'max_expires', 'max_bytes'].find((name) => !isCount(config[name] ?? 0));
-  if (wrong !== undefined) return badRequest(`${wrong} is negative or not an integer`);
+  const wrong = ['max_waiting', 'max_batch', 'max_expires', 'max_bytes'].find(
+    (name) => !Number.isInteger(config[name] ?? 0),
+  );
+  if (wrong !== undefined) return badRequest(`${wrong} is not an integer`);
   const maxWaiting = Number(config.max_waiting) || usualMaxWaiting;
   return {
     ...{ ...common, type: 'pull', inboxRoot: inboxRootOf(replyTo), maxWaiting },
@@ -151,28 +203,29 @@ export function settingsOf(
   newName: string,
 ): PushSettings | PullSettings | Refusal {
   if (typeof given !== 'object' || given === null) return badRequest('config is missing');
-  if (!isShallow(given)) return badRequest('config has a setting that is nested too deeply');
-  if (Buffer.byteLength(JSON.stringify(given)) > maxConfigBytes)
-    return badRequest(`config has more than ${maxConfigBytes} bytes`);
-  const config = given as Config;
+  const checked = configOf(given);
+  if ('error' in checked) return checked;
+  const { config } = checked;
   const why = unservedIn(config);
   if (why !== undefined) return refuse(why);
   // A user that is limited to some keys is held to the filter in the subject.
-  const hasOtherFilter = config.filter_subject !== named.filter || [config.filter_subjects ?? []].flat().length > 0;
+  const hasOtherFilter = config.filter_subject !== named.filter || config.filter_subjects !== undefined;
   if (named.filter !== undefined && hasOtherFilter) return filterMismatch;
   const name = named.name ?? (config.name || newName);
   if (typeof name !== 'string' || !consumerNamePattern.test(name) || (config.name || name) !== name) {
-    return badRequest('a consumer is named with letters, digits, - and _, the same in the subject and in config');
+    return badRequest(
+      'a consumer is named with up to 255 ASCII characters but . * > \\ / @ and spaces, the same in the subject and in config',
+    );
   }
   const filter = filterOf(config, bucket);
   if ('error' in filter) return filter;
+  const start = startOf(config);
+  if ('error' in start) return start;
   const common = {
-    ...{ name, filter },
-    start: starts.get(config.deliver_policy ?? 'all') as Start,
-    startRevision: typeof config.opt_start_seq === 'number' ? config.opt_start_seq : 0,
+    ...{ name, filter, ...start },
     isHeadersOnly: config.headers_only === true,
-    inactiveMs: Math.max(0, msOf(config.inactive_threshold)) || usualInactiveMs,
-    config: { deliver_policy: 'all', replay_policy: 'instant', max_deliver: -1, num_replicas: 0, ...config, name },
+    inactiveMs: msOf(config.inactive_threshold),
+    config: { ...config, name },
   };
   return config.deliver_subject ? pushSettingsOf(common, config) : pullSettingsOf(common, config, named.replyTo);
 }

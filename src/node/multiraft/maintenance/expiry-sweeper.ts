@@ -20,6 +20,8 @@ import { encodeMarkerTtl, keptVersions } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
 
 const everyMs = 1000;
+/** The interval while a bucket has a marker TTL. Its clients wait for markers, which may last only a second. */
+const withMarkersMs = 200;
 /** The delay before the next round while work remains. */
 const soonMs = 20;
 const maxPerRound = 512;
@@ -76,19 +78,20 @@ export class ExpirySweeper {
   }
 
   private round(): void {
-    const { clock, store, groups } = this.parts;
+    const { clock, store, groups, maps } = this.parts;
     if (this.open > 0 && clock.nowMs() < this.roundEndsMs) {
       this.schedule(soonMs);
       return;
     }
-    store.hints.flushDueBy(clock.wallMs() + everyMs);
+    const intervalMs = maps.current.buckets.some(({ markerTtlMs }) => markerTtlMs) ? withMarkersMs : everyMs;
+    store.hints.flushDueBy(clock.wallMs() + intervalMs);
     store.hints.due(clock.wallMs(), this.after, maxPerRound).then(
       (keys) => {
         if (this.stopped) return;
         this.reclaim(keys);
         const isFull = keys.length === maxPerRound;
         this.after = isFull ? keys.at(-1)?.hint : undefined;
-        this.schedule(isFull ? soonMs : everyMs);
+        this.schedule(isFull ? soonMs : intervalMs);
       },
       (error: unknown) => groups.fail(error),
     );

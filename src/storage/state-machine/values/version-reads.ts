@@ -34,7 +34,7 @@ export function shownVersions(stored: StoredValue | undefined, nowMs: number, as
     return {
       value: encodeVersions({ versions: [newestIn(stored)], more: false }),
       revision: stored.revision,
-      expiresAtMs: 0,
+      expiresAtMs: isRemoved(stored) ? 0 : stored.expiresAtMs,
     };
   }
   const versions: Version[] = [];

@@ -45,13 +45,14 @@ function start(changes: number, maxBytes: number) {
       flush: async () => {},
     },
   } as never);
-  const create = (name: string) => {
+  const create = (name: string, more: object = {}) => {
     const config = {
       ack_policy: 'none',
       deliver_subject: `to.${name}`,
       flow_control: true,
       idle_heartbeat: 30e9,
       inactive_threshold: 60e9,
+      ...more,
     };
     return consumers.create(`KV_b.${name}`, config, '$JS.API.', '_INBOX.a');
   };
@@ -66,6 +67,16 @@ test('a node has 4,096 consumers, and ends one without a subscriber before it re
   t.like(await create('late'), { name: 'late' });
   t.false(live.has('idle'));
   await t.throwsAsync(create('later'), { code: 'BUSY' });
+});
+
+test('large configurations share a budget, which an ended consumer frees', async (t) => {
+  const { create, consumers } = start(0, 500_000);
+  const large = { filter_subjects: Array.from({ length: 1000 }, (_, at) => `$KV.b.device.${at}.state`) };
+  for (const name of ['first', 'second']) t.like(await create(name, large), { name });
+  await t.throwsAsync(create('third', large), { code: 'BUSY' });
+  t.like(await create('small'), { name: 'small' });
+  await consumers.order('DELETE', 'KV_b.first');
+  t.like(await create('third', large), { name: 'third' });
 });
 
 test('a stalled consumer gives way to one that needs room for its page', async (t) => {

@@ -1,0 +1,26 @@
+/** The level of the JetStream API that nodes serve, and the places where nats-server tells or checks it. */
+import type { BusHeaders } from '../../protocol/transport/index.js';
+
+/** Clients use per-key TTLs only from this level on. The later levels add nothing to key-value buckets. */
+export const apiLevel = 1;
+export const requiredLevelHeader = 'Nats-Required-Api-Level';
+
+type Metadata = Readonly<Record<string, string>>;
+
+export function lacksRequiredLevel(headers: BusHeaders | undefined): boolean {
+  const required = headers?.[requiredLevelHeader];
+  return !!required && !(/^[+-]?\d+$/.test(required) && Number(required) <= apiLevel);
+}
+
+/** Without the entries that a server adds, which clients send back in an update. Undefined instead of empty. */
+export function withoutLevels(metadata: Metadata | undefined): Metadata | undefined {
+  const { '_nats.level': _level, '_nats.req.level': _required, '_nats.ver': _version, ...own } = metadata ?? {};
+  return Object.keys(own).length === 0 ? undefined : own;
+}
+
+/** The metadata of a stream or consumer in a response. */
+export const withLevels = (metadata: Metadata | undefined, requiredLevel: number): Metadata => ({
+  ...withoutLevels(metadata),
+  '_nats.level': String(apiLevel),
+  '_nats.req.level': String(requiredLevel),
+});

@@ -1,0 +1,59 @@
+/** Checks the fields of a JSON request against their types in nats-server, which takes null and a zero value for "not set". */
+import { invalidJson, type Refusal } from './errors.js';
+
+export type Body = Readonly<Record<string, unknown>>;
+
+const isText = (value: unknown): boolean => typeof value === 'string';
+const timePattern = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$/;
+
+/**
+ * The first millisecond whose messages are reported at or after an RFC 3339 time (see `timeOf`). NaN if the text is
+ * invalid.
+ */
+export function firstMsFrom(time: string): number {
+  const [, seconds, fraction = '', zone] = timePattern.exec(time) ?? [];
+  const nanoseconds = Number(fraction.padEnd(9, '0').slice(0, 9));
+  return Date.parse(`${seconds}${zone}`) + Math.ceil((nanoseconds - 1000) / 1_000_000);
+}
+
+const types = {
+  text: { expected: 'a string', fits: isText },
+  flag: { expected: 'a boolean', fits: (value: unknown) => typeof value === 'boolean' },
+  number: { expected: 'a number', fits: (value: unknown) => typeof value === 'number' },
+  count: {
+    expected: 'an integer from 0',
+    fits: (value: unknown) => Number.isInteger(value) && (value as number) >= 0,
+  },
+  time: {
+    expected: 'an RFC 3339 time',
+    fits: (value: unknown) => isText(value) && !Number.isNaN(firstMsFrom(value as string)),
+  },
+  texts: { expected: 'a list of strings', fits: (value: unknown) => [value].flat().every(isText) },
+  numbers: {
+    expected: 'a list of numbers',
+    fits: (value: unknown) => Array.isArray(value) && value.every((item) => typeof item === 'number'),
+  },
+  labels: {
+    expected: 'an object of strings',
+    fits: (value: unknown) =>
+      typeof value === 'object' && !Array.isArray(value) && Object.values(value as object).every(isText),
+  },
+} as const;
+
+export type FieldTypes = Readonly<Record<string, keyof typeof types>>;
+
+const isUnset = (value: unknown): boolean =>
+  !value || (typeof value === 'object' && Object.keys(value as object).length === 0);
+
+/** Returns the known fields that are set. A single string stands for a list of one. */
+export function setFieldsOf(body: Body, known: FieldTypes): { readonly fields: Body } | Refusal {
+  const fields: Record<string, unknown> = {};
+  for (const name in body) {
+    const value = body[name];
+    if (!Object.hasOwn(known, name) || isUnset(value)) continue;
+    const type = known[name] as keyof typeof types;
+    if (!types[type].fits(value)) return invalidJson(`${name} must be ${types[type].expected}`);
+    fields[name] = type === 'texts' ? [value].flat() : value;
+  }
+  return { fields };
+}

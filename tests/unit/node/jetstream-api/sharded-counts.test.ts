@@ -1,0 +1,54 @@
+/** Goal: the counts of a sharded bucket are fresh while that is cheap, and no request waits long for one. */
+import test from '#ava';
+import { pause, RingraftError } from '../../../../src/base/index.js';
+import { ShardedCounts } from '../../../../src/node/jetstream-api/sharded-counts.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+/** A scan lists the keys that exist at its start, takes `scanMs` for the last one, and then fails if `isDown`. */
+function start(keys: number, scanMs = 10) {
+  const clock = new VirtualClock();
+  const bucket = { id: 1, name: 'b', keys, scans: 0, isDown: false };
+  const item = { key: Buffer.from('key'), valueBytes: 7 };
+  async function* scan() {
+    bucket.scans++;
+    for (let left = bucket.keys; left > 1; left--) yield item;
+    await pause(clock, scanMs);
+    if (bucket.isDown) throw new RingraftError('NO_LEADER', 'a shard is down');
+    yield item;
+  }
+  const counts = new ShardedCounts({ scan } as never, clock);
+  const ask = () => counts.of(bucket as never, { buckets: [bucket] } as never);
+  return { clock, bucket, ask, keysNow: async () => (await clock.until(ask())).keys };
+}
+
+test('requests that arrive during a count share the next one, which has their writes', async (t) => {
+  const { clock, bucket, ask } = start(2);
+  const first = ask();
+  await clock.advance(5);
+  bucket.keys++;
+  const [early, ...late] = await clock.until(Promise.all([first, ask(), ask()]));
+  t.deepEqual(early, { keys: 2, bytes: 20 });
+  t.deepEqual(late, Array(2).fill({ keys: 3, bytes: 30 }));
+  t.is(bucket.scans, 2);
+});
+
+test('beyond 100,000 keys, a node counts 1,000 a second', async (t) => {
+  const { clock, bucket, keysNow } = start(60_000);
+  t.deepEqual([await keysNow(), await keysNow()], [60_000, 60_000]);
+  bucket.keys = 1;
+  await clock.advance(19_000);
+  t.deepEqual([await keysNow(), bucket.scans], [60_000, 2]);
+  await clock.advance(2000);
+  t.is(await keysNow(), 1);
+});
+
+test('a slow count gives a lower bound, delays only its first requests, and goes on', async (t) => {
+  const { clock, bucket, ask, keysNow } = start(5, 10_000);
+  t.is(await keysNow(), 4);
+  t.is((await ask()).keys, 4);
+  await clock.advance(10_000);
+  bucket.isDown = true;
+  t.is(await keysNow(), 5);
+  await clock.advance(10_000);
+  t.is(await keysNow(), 5, 'a failed count does not replace a whole one');
+});

@@ -15,11 +15,12 @@ import { isOrdered } from '../../watch/index.js';
 import { badRequest, noConsumer, noStream, type Refusal, unserved } from '../errors.js';
 import { MessageSearch } from '../message-search.js';
 import { bucketOf, leaderlessRefusal, onBucket } from '../streams.js';
+import type { Source, SourceParts } from './base-source.js';
 import { Budget } from './budget.js';
 import type { Consumer, ConsumerParts } from './consumer.js';
+import { type ContinuingParts, ContinuingSource } from './continuing-source.js';
 import { Interest, reachesInbox } from './interest.js';
 import { namesAt, serveNames } from './names.js';
-import { OrderedSource } from './ordered-source.js';
 import { PullConsumer } from './pull.js';
 import { badPull, maxPullRequestBytes } from './pull-request.js';
 import { PushConsumer } from './push.js';
@@ -30,7 +31,6 @@ import {
   type PushSettings,
   settingsOf,
 } from './settings.js';
-import { EntrySource, type Source, type SourceParts } from './source.js';
 import { mayProbe } from './subscriber-probe.js';
 
 export type ConsumersParts = {
@@ -44,8 +44,12 @@ export type ConsumersParts = {
   readonly cluster: string;
   /** Without it, the node does not tell the names of its consumers. */
   readonly nodeId?: NodeId | undefined;
+  readonly level?: () => number;
   readonly mayAnswer: (subject: string) => boolean;
-  /** The memory for all listings, and as much again for the pages being delivered and for large configurations. */
+  /**
+   * The memory for all listings. The pages being delivered, large configurations and unacknowledged entries each have as
+   * much again, and the known keys a quarter.
+   */
   readonly maxBytes: number;
 };
 
@@ -82,7 +86,7 @@ export class Consumers {
   private readonly missing = new Set<string>();
   private readonly waitingSlots = { free: maxWaitingPulls };
   private readonly link: Pick<ConsumerParts, 'leaf' | 'interest'> | undefined;
-  private readonly budgets: Pick<SourceParts, 'listingBudget' | 'pageBudget'>;
+  private readonly budgets: Pick<ContinuingParts, 'listingBudget' | 'pageBudget' | 'knownKeys'>;
   private readonly configBudget: Budget;
   private readonly inbox: Inbox;
   private readonly namesSubscription: BusSubscription | undefined;
@@ -93,6 +97,7 @@ export class Consumers {
     this.budgets = {
       listingBudget: new Budget(parts.maxBytes, () => this.endOldest('isIdle')),
       pageBudget: new Budget(parts.maxBytes, () => this.endOldest('isStuck')),
+      knownKeys: { members: new Set(), freeBytes: parts.maxBytes / 4 },
     };
     this.configBudget = new Budget(parts.maxBytes, () => this.endOldest('isIdle'));
     this.inbox = new Inbox(parts.bus, parts.clock);
@@ -203,9 +208,7 @@ export class Consumers {
     this.opening++;
     try {
       const settings = asked.seek === undefined ? asked : await this.withStart(bucket, asked);
-      source = isOrdered(bucket)
-        ? new OrderedSource(parts, bucket, settings)
-        : new EntrySource(parts, bucket, settings);
+      source = new ContinuingSource(parts, bucket, settings);
       await source.open();
       return source;
     } catch (error) {

@@ -167,7 +167,7 @@ t.test('what is not served is refused by name', async (t) => {
   const refusals: readonly (readonly [object, RegExp, string?])[] = [
     [{ deliver_subject: undefined, priority_groups: ['a'] }, /no priority_groups/],
     [{ durable_name: 'mine' }, /no durable_name/],
-    [{ ack_policy: 'explicit' }, /ack_policy none/],
+    [{ deliver_subject: undefined, ack_policy: 'explicit' }, /ack_policy none/],
     [{ deliver_policy: 'first' }, /deliver_policy .* is one of/],
     [{ deliver_policy: 'last' }, /requires an ordered bucket/],
     [{ deliver_subject: 'kv.put.Rooms.a' }, /of the cluster itself/],

@@ -23,6 +23,7 @@ function doorOf(connection: NatsConnection) {
   const ask = async (subject: string, body: object = {}, headers: Headers = {}): Promise<Json> =>
     (await send(`$JS.API.${subject}`, JSON.stringify(body), headers)).json();
   return {
+    connection,
     ask,
     put: async (target: string, value: string, headers: Headers = {}): Promise<Json> =>
       (await send(`$KV.${target}`, value, headers)).json(),
@@ -64,7 +65,7 @@ const doors = { Ringraft: ours, ...(isRecent && { JetStream: doorOf(await open(a
 
 const fieldsOf = (object: object): string => Object.keys(object).sort().join(' ');
 
-for (const [server, { ask, put, create, consume, last, get }] of Object.entries(doors)) {
+for (const [server, { connection, ask, put, create, consume, last, get }] of Object.entries(doors)) {
   t.test(`${server}: a stream has the fields that strict clients know`, async (t) => {
     t.equal(fieldsOf(await create('b')), 'config created did_create state ts type');
     for (const key of ['a.1', 'a.2', 'b.1', 'a.1', 'c', 'a.2']) await put(`b.${key}`, 'v');
@@ -75,6 +76,7 @@ for (const [server, { ask, put, create, consume, last, get }] of Object.entries(
     t.equal(fieldsOf(await ask('STREAM.INFO.KV_missing')), 'error limit offset total type');
     t.equal((await ask('STREAM.CREATE.KV_b', info.config)).error, undefined, 'its own configuration is no other');
     t.has(await create('b', { storage: 'memory' }), { error: { code: 400, err_code: 10058 } });
+    t.has(await ask('STREAM.UPDATE.KV_b', { ...info.config, storage: 'memory' }), { error: { err_code: 10052 } });
     t.has(await create('odd', { storage: 'tape' }), { error: { err_code: 10025 } });
     const requiring = (level: string) => ask('STREAM.INFO.KV_b', {}, { 'Nats-Required-Api-Level': level });
     t.strictSame([(await requiring('1')).error, (await requiring('99')).error.err_code], [undefined, 10185]);
@@ -129,6 +131,22 @@ for (const [server, { ask, put, create, consume, last, get }] of Object.entries(
     await ask('CONSUMER.DELETE.KV_b.plain');
     t.strictSame((await ask('CONSUMER.NAMES.KV_b')).consumers, names);
     t.has(await ask('CONSUMER.INFO.KV_missing.plain'), { error: { err_code: 10059 } });
+  });
+
+  t.test(`${server}: a push consumer repeats a message until it is acknowledged`, async (t) => {
+    const subject = createInbox();
+    const messages = connection.subscribe(subject, { timeout })[Symbol.asyncIterator]();
+    const config = { deliver_subject: subject, filter_subject: '$KV.b.a.*', ack_policy: 'explicit' };
+    await consume('b', 'acked', { ...config, ack_wait: 600e9, max_ack_pending: 1 });
+    const seen: string[] = [];
+    for (const answer of ['-NAK', '+ACK', '+TERM', '']) {
+      const { reply } = (await messages.next()).value;
+      seen.push(reply.split('.').slice(-5, -2).join(' '));
+      await connection.request(reply, answer, { timeout });
+    }
+    t.strictSame(seen, ['1 1 1', '2 1 2', '1 2 3', '1 4 4'], 'the deliveries, the revision and the consumer sequence');
+    await messages.next();
+    t.has(await ask('CONSUMER.INFO.KV_b.acked'), { num_ack_pending: 1, num_pending: 0 });
   });
 
   t.test(`${server}: the headers of a write have their effect`, async (t) => {

@@ -21,6 +21,7 @@ export const pushOnly = {
   flowControl: refusal(400, 10089, 'consumer flow control requires a push based consumer'),
 } as const;
 export const otherStream = refusal(400, 10060, 'expected stream does not match');
+export const otherStorage = refusal(500, 10052, 'stream configuration update can not change storage type');
 export const mirrorDirectWithoutMirror = refusal(500, 10052, 'stream has no mirror but does have mirror direct');
 export const otherStreamName = refusal(400, 10056, 'stream name in subject does not match request');
 export const levelRequired = refusal(412, 10185, 'JetStream minimum api level required');

@@ -112,7 +112,7 @@ const bucketIn = (rest: string): string =>
 
 /** For each unsupported request, a message that says what to use instead. */
 const refusals: Readonly<Record<string, (bucket: string) => string>> = {
-  CONSUMER: () => 'only ephemeral consumers without acknowledgements are served',
+  CONSUMER: () => 'only ephemeral consumers are served, with CREATE, INFO, NAMES, DELETE and MSG.NEXT',
   'STREAM.MSG.DELETE': (bucket) => `a value is removed by its key: kv.del.${bucket}`,
 };
 

@@ -8,12 +8,20 @@
 
 import { afterEffect, isRingraftError } from '../../base/index.js';
 import { runBucketCommand } from '../../client/admin/index.js';
-import { type ClusterMap, filterOfAll, liveBucket, type MapBucket } from '../../protocol/wire/index.js';
+import {
+  type ClusterMap,
+  echoedIn,
+  echoedOf,
+  filterOfAll,
+  liveBucket,
+  type MapBucket,
+} from '../../protocol/wire/index.js';
 import { isOrdered } from '../watch/index.js';
 import {
   mirrorDirectWithoutMirror,
   noStream,
   otherConfiguration,
+  otherStorage,
   otherStreamName,
   type Refusal,
   unserved,
@@ -70,6 +78,8 @@ export async function configureStream(
   if (known === undefined && isUpdate) return noStream;
   const why = whyUnserved(name, isSharded ? withoutPlacement(config) : config, map.replication);
   if (why !== undefined) return unserved(operation, why);
+  const storage = known && echoedIn(known)?.storage;
+  if (storage !== undefined && storage !== echoedOf(config).storage) return otherStorage;
   if (known?.evict !== undefined && wanted.maxBytes === 0) {
     return unserved(operation, `bucket ${name} is a cache, and would lose its eviction policy: keep max_bytes`);
   }

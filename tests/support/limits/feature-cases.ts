@@ -294,6 +294,10 @@ export const featureCases: LimitCases = {
     file: 'tests/unit/node/jetstream-api/consumers.test.ts',
     title: 'large configurations share a budget',
   },
+  'unacknowledged messages of JetStream consumers': {
+    file: 'tests/unit/node/jetstream-api/acknowledged-source.test.ts',
+    title: 'share a budget',
+  },
   'one batched JetStream get': { file: 'tests/system/jetstream-requests.test.ts', title: 'a batch ends at 4 MiB' },
   'keys that a node counts for the JetStream status of a sharded bucket': {
     file: 'tests/unit/node/jetstream-api/sharded-counts.test.ts',

@@ -19,6 +19,7 @@ import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protoco
 import { statusLineOf } from '../answers.js';
 import { unsendableWords } from '../messages.js';
 import { nanosecondsAt, streamOf, subjectOf, timeOf, unknownTime } from '../streams.js';
+import { AcknowledgedSource } from './acknowledged-source.js';
 import type { Source } from './base-source.js';
 import type { Entry } from './entries.js';
 import type { Interest } from './interest.js';
@@ -118,8 +119,12 @@ export abstract class Consumer {
     return {
       ...{ stream_name: this.stream, name, created: new Date(this.createdMs).toISOString(), config },
       ...{ delivered, ack_floor: delivered, num_ack_pending: 0, num_redelivered: 0, num_pending: this.pending },
-      ...{ ...this.ownInfo, ts: timeOf(this.parts.clock.wallMs()) },
+      ...{ ...this.ownInfo, ...this.acks?.info, ts: timeOf(this.parts.clock.wallMs()) },
     };
+  }
+
+  protected get acks(): AcknowledgedSource | undefined {
+    return this.source instanceof AcknowledgedSource ? this.source : undefined;
   }
 
   protected get pending(): number {
@@ -178,7 +183,8 @@ export abstract class Consumer {
     const entry = this.page.at(-1) as Entry;
     const { op, key, revision, value, writtenAtMs = Date.parse(unknownTime), headers: own = markers[op] } = entry;
     const { name, isHeadersOnly } = this.settings;
-    const numbers = `1.${revision}.${this.sequence + 1}.${nanosecondsAt(writtenAtMs)}.${this.pending - 1}`;
+    const deliveries = (this.acks?.deliveriesOf(entry) ?? 0) + 1;
+    const numbers = `${deliveries}.${revision}.${this.sequence + 1}.${nanosecondsAt(writtenAtMs)}.${this.pending - 1}`;
     const replyTo = `$JS.ACK.${this.stream}.${name}.${numbers}@${subjectOf(this.bucket, key)}`;
     const headers = isHeadersOnly ? { ...own, 'Nats-Msg-Size': String(entry.valueBytes) } : own;
     const payload = isHeadersOnly || op !== 'put' ? emptyBytes : (value ?? emptyBytes);
@@ -187,7 +193,8 @@ export abstract class Consumer {
 
   /** Sends the result of `nextMessage` to a subject with a subscriber. Returns false if it is too large, which ends the consumer. */
   protected deliver(subject: string, { payload, options }: Message): boolean {
-    const { op, key, revision, valueBytes } = this.page.pop() as Entry;
+    const entry = this.page.pop() as Entry;
+    const { op, key, revision, valueBytes } = entry;
     this.isListed ||= this.pending === 0;
     const isWhole = this.settings.isHeadersOnly || op !== 'put' || payload.length === valueBytes;
     if (!isWhole || !this.parts.leaf.publish(subject, payload, options)) {
@@ -195,6 +202,7 @@ export abstract class Consumer {
       return false;
     }
     this.sequence++;
+    this.acks?.onDelivered(entry, this.sequence);
     this.revision = revision;
     this.windowUsedBytes += messageOverheadBytes + key.length + payload.length;
     return true;

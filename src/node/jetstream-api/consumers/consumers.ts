@@ -14,7 +14,8 @@ import { bucketNamePattern, consumerSubject, leafAuthorization, type MapBucket }
 import { isOrdered } from '../../watch/index.js';
 import { badRequest, noConsumer, noStream, type Refusal, unserved } from '../errors.js';
 import { MessageSearch } from '../message-search.js';
-import { bucketOf, leaderlessRefusal, onBucket } from '../streams.js';
+import { bucketOf, leaderlessRefusal, onBucket, streamOf } from '../streams.js';
+import { AcknowledgedSource } from './acknowledged-source.js';
 import type { Source, SourceParts } from './base-source.js';
 import { Budget } from './budget.js';
 import type { Consumer, ConsumerParts } from './consumer.js';
@@ -88,6 +89,7 @@ export class Consumers {
   private readonly link: Pick<ConsumerParts, 'leaf' | 'interest'> | undefined;
   private readonly budgets: Pick<ContinuingParts, 'listingBudget' | 'pageBudget' | 'knownKeys'>;
   private readonly configBudget: Budget;
+  private readonly ackBudget: Budget;
   private readonly inbox: Inbox;
   private readonly namesSubscription: BusSubscription | undefined;
   private opening = 0;
@@ -100,6 +102,7 @@ export class Consumers {
       knownKeys: { members: new Set(), freeBytes: parts.maxBytes / 4 },
     };
     this.configBudget = new Budget(parts.maxBytes, () => this.endOldest('isIdle'));
+    this.ackBudget = new Budget(parts.maxBytes, () => this.endOldest('isIdle'));
     this.inbox = new Inbox(parts.bus, parts.clock);
     this.namesSubscription =
       parts.nodeId && serveNames(parts.bus, parts.cluster, parts.nodeId, (bucket) => this.namesIn(bucket));
@@ -209,6 +212,10 @@ export class Consumers {
     try {
       const settings = asked.seek === undefined ? asked : await this.withStart(bucket, asked);
       source = new ContinuingSource(parts, bucket, settings);
+      if (settings.acks !== undefined) {
+        const root = `$JS.ACK.${streamOf(bucket.name)}.${settings.name}.`;
+        source = new AcknowledgedSource({ ...parts, budget: this.ackBudget }, source, settings.acks, root);
+      }
       await source.open();
       return source;
     } catch (error) {

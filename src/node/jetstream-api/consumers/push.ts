@@ -123,8 +123,8 @@ export class PushConsumer extends Consumer {
       if (clock.nowMs() - this.lastSentMs >= intervalMs) {
         this.lastSentMs = clock.nowMs();
         if (this.stalledMs !== undefined) this.askForConfirmation();
-        // Some clients take a heartbeat for the end of a listing.
-        else if (this.pending === 0) this.send(this.heartbeat());
+        // Some clients take a heartbeat for the end of a listing. Theirs never waits for acknowledgements.
+        else if (this.pending === 0 || this.acks !== undefined) this.send(this.heartbeat());
       }
       this.beatLater();
     });

@@ -1,4 +1,4 @@
-/** Validates the request that creates a consumer. Only ephemeral consumers without acknowledgements are served. */
+/** Validates the request that creates a consumer. Only ephemeral consumers are served. */
 import { filterOfAll, inboxRootOf, type KeyFilter, unfitForSubject } from '../../../protocol/wire/index.js';
 import { withLevels } from '../api-level.js';
 import { badRequest, filterMismatch, invalidPolicy, pushOnly, type Refusal, unserved } from '../errors.js';
@@ -11,6 +11,16 @@ import { keyOf } from '../streams.js';
  */
 export type Start = 'history' | 'newest' | 'resumed' | 'nothing';
 
+export type AckSettings = {
+  /** Whether an acknowledgement covers all earlier messages too. */
+  readonly isCumulative: boolean;
+  /** The wait for an acknowledgement after each delivery. The last one applies to all further deliveries. */
+  readonly waitsMs: readonly number[];
+  /** These two may be Infinity. */
+  readonly maxPending: number;
+  readonly maxDeliveries: number;
+};
+
 export type ConsumerSettings = {
   readonly name: string;
   readonly start: Start;
@@ -20,6 +30,8 @@ export type ConsumerSettings = {
   readonly seek?: 'last' | { readonly timeMs: number };
   readonly filter: KeyFilter;
   readonly isHeadersOnly: boolean;
+  /** Only a push consumer can have them. */
+  readonly acks?: AckSettings;
   /** How long the consumer is kept without a subscriber or a pull request. */
   readonly inactiveMs: number;
   /** The configuration that the client is told. */
@@ -92,10 +104,12 @@ const starts: ReadonlyMap<unknown, Start> = new Map([
 ] as const);
 
 const nanosecondsPerMs = 1_000_000;
-/** These three are nats-server's. */
+/** These five are nats-server's. */
 export const minHeartbeatMs = 100;
 const usualInactiveMs = 5000;
 const usualMaxWaiting = 512;
+const usualAckWaitMs = 30_000;
+const usualMaxAckPending = 1000;
 /** Clients ask for minutes, and do not delete the push consumer of a finished `keys`. They recreate one that is gone. */
 const maxInactiveMs = 60_000;
 const maxSubjectLength = 1024;
@@ -130,7 +144,10 @@ function unservedIn(config: Config): string | undefined {
   const unservedFields = ['durable_name', 'deliver_group', 'rate_limit_bps', 'pause_until', 'priority_groups'];
   const setting = unservedFields.find((name) => config[name]);
   if (setting !== undefined) return `a consumer of a Ringraft bucket has no ${setting}`;
-  if (config.ack_policy !== 'none') return 'a consumer of a Ringraft bucket needs ack_policy none';
+  if (config.ack_policy !== 'none' && !config.deliver_subject)
+    return 'a pull consumer of a Ringraft bucket needs ack_policy none';
+  if (!['none', 'all', 'explicit'].includes(config.ack_policy as string))
+    return 'the ack_policy of a consumer of a Ringraft bucket is none, all or explicit';
   if (config.replay_policy !== 'instant') return 'a consumer of a Ringraft bucket needs replay_policy instant';
   if (starts.has(config.deliver_policy)) return undefined;
   return `the deliver_policy of a consumer is one of ${[...starts.keys()].join(', ')}`;
@@ -161,15 +178,32 @@ function filterOf({ filter_subject: one, filter_subjects: many }: Config, bucket
   return filterOfAll(filters.length === 0 ? ['>'] : filters);
 }
 
+function withAcks(common: ConsumerSettings, config: Config): ConsumerSettings | Refusal {
+  if (config.ack_policy === 'none') return common;
+  const waits = (config.backoff ?? [config.ack_wait ?? usualAckWaitMs * nanosecondsPerMs]) as readonly number[];
+  if (waits.some((wait) => wait < 0)) return badRequest('ack_wait and backoff cannot be negative');
+  const maxPending = (config.max_ack_pending ?? usualMaxAckPending) as number;
+  const limitOf = (value: number): number => (value >= 1 ? Math.floor(value) : Infinity);
+  const acks = {
+    isCumulative: config.ack_policy === 'all',
+    waitsMs: waits.map((wait) => Math.max(1, msOf(wait))),
+    maxPending: limitOf(maxPending),
+    maxDeliveries: limitOf(config.max_deliver as number),
+  };
+  return { ...common, acks, config: { ...common.config, ack_wait: waits[0], max_ack_pending: maxPending } };
+}
+
 function pushSettingsOf(common: ConsumerSettings, config: Config): PushSettings | Refusal {
   const { deliver_subject: deliverSubject } = config;
   if (!isLiteralSubject(deliverSubject)) return badRequest('deliver_subject is not a valid subject without wildcards');
   const heartbeatMs = msOf(config.idle_heartbeat);
   if (heartbeatMs !== 0 && heartbeatMs < minHeartbeatMs)
     return badRequest(`idle_heartbeat is below ${minHeartbeatMs} ms`);
+  const acknowledged = withAcks(common, config);
+  if ('error' in acknowledged) return acknowledged;
   const inactiveMs = Math.min(common.inactiveMs, maxInactiveMs);
   return {
-    ...common,
+    ...acknowledged,
     type: 'push',
     deliverSubject,
     heartbeatMs,

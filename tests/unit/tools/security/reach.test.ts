@@ -135,7 +135,11 @@ function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }:
       listener.handle({ subject, payload, replyTo: '_INBOX.app.x.1', headers, noResponders: false });
     });
     if (response.includes(unlistedBucket)) accesses.push({ method: 'map', bucket: unlistedBucket });
-    return accesses.splice(0);
+    // The info of a stream has the totals of its whole bucket, and no key. A sharded bucket is scanned for them.
+    const isInfo = /\.API\.STREAM\.(?:INFO|CREATE|UPDATE)\.[^.]+$/.test(subject);
+    return accesses
+      .splice(0)
+      .map((one) => (isInfo && one.method === 'scan' ? { method: 'scan', bucket: one.bucket } : one));
   };
   return { send, subjects: listeners.map(({ pattern }) => pattern.join('.')) };
 }

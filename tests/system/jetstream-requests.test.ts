@@ -156,14 +156,15 @@ for (const [server, { connection, ask, put, create, consume, last, get }] of Obj
     t.has(await put('b.c', 'v', { 'Nats-Rollup': 'some' }), { error: { err_code: 10111 } });
     t.has(await put('b.c', 'v', { 'Nats-Rollup': 'sub', 'Nats-Required-Api-Level': '1' }), { seq: 7 });
     t.equal(await get('b', { next_by_subj: '$KV.b.c' }), '7');
+    await put('b.c', 'v', { 'Nats-TTL': '1h0m30s' });
+    t.equal((await last('b', 'c'))?.get('Nats-TTL'), '1h0m30s');
 
     await create('short', { max_age: 1e9, max_msgs_per_subject: 1, subject_delete_marker_ttl: 600e9 });
     await put('short.kept', 'v', { 'Nats-TTL': 'never' });
-    await put('short.long', 'v', { 'Nats-TTL': '1h0m30s' });
     await put('short.usual', 'v');
     await until('the value expires', async () => (await last('short', 'usual'))?.has('Nats-Marker-Reason'));
-    const ttls = ['kept', 'long', 'usual'].map(async (key) => (await last('short', key))?.get('Nats-TTL'));
-    t.strictSame(await Promise.all(ttls), ['never', '1h0m30s', '10m0s']);
+    const ttls = ['kept', 'usual'].map(async (key) => (await last('short', key))?.get('Nats-TTL'));
+    t.strictSame(await Promise.all(ttls), ['never', '10m0s']);
   });
 }
 

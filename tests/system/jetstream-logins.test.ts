@@ -101,6 +101,9 @@ async function checkPermissions(t: Test, shop: NatsConnection, web: NatsConnecti
   const wider = JSON.stringify({ config: pulling('$KV.carts.>') });
   const answer = await web.request('$JS.API.CONSUMER.CREATE.KV_carts.own.$KV.carts.web.>', wider, { timeout });
   t.match(answer.json(), { error: { description: /did not match/ } }, 'a wider filter in the body');
+  const acknowledged = JSON.stringify({ config: { ack_policy: 'explicit', deliver_subject: '_INBOX.app.shop.acks' } });
+  const refusal = await shop.request('$JS.API.CONSUMER.CREATE.KV_carts', acknowledged, { timeout });
+  t.match(refusal.string(), /may not subscribe to \$JS\.ACK/, 'acknowledgements that would never arrive');
 
   const ofShop = { name: 'shops', ack_policy: 'none', inactive_threshold: 600e9 } as const;
   await (await jetstreamManager(shop, { timeout })).consumers.add('KV_carts', ofShop);

@@ -2,14 +2,14 @@
 import type { BusHeaders } from '../../protocol/transport/index.js';
 
 /** Clients use per-key TTLs only from this level on. The later levels add nothing to key-value buckets. */
-export const apiLevel = 1;
+export const apiVersion = 1;
 export const requiredLevelHeader = 'Nats-Required-Api-Level';
 
 type Metadata = Readonly<Record<string, string>>;
 
 export function lacksRequiredLevel(headers: BusHeaders | undefined): boolean {
   const required = headers?.[requiredLevelHeader];
-  return !!required && !(/^[+-]?\d+$/.test(required) && Number(required) <= apiLevel);
+  return !!required && !(/^[+-]?\d+$/.test(required) && Number(required) <= apiVersion);
 }
 
 /** Without the entries that a server adds, which clients send back in an update. Undefined instead of empty. */
@@ -21,6 +21,6 @@ export function withoutLevels(metadata: Metadata | undefined): Metadata | undefi
 /** The metadata of a stream or consumer in a response. */
 export const withLevels = (metadata: Metadata | undefined, requiredLevel: number): Metadata => ({
   ...withoutLevels(metadata),
-  '_nats.level': String(apiLevel),
+  '_nats.level': String(apiVersion),
   '_nats.req.level': String(requiredLevel),
 });

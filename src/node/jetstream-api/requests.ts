@@ -6,7 +6,7 @@ import { type BusMessage, overlaps } from '../../protocol/transport/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import { isOrdered } from '../watch/index.js';
 import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer, statusAnswer } from './answers.js';
-import { apiLevel, lacksRequiredLevel } from './api-level.js';
+import { apiVersion, lacksRequiredLevel } from './api-level.js';
 import { getBatch } from './batch-gets.js';
 import type { Consumers } from './consumers/consumers.js';
 import { badRequest, invalidJson, levelRequired, noConsumer, type Refusal, refusalOf, unserved } from './errors.js';
@@ -100,7 +100,7 @@ async function accountInfo(asking: HandlerParts): Promise<object> {
   };
   const usage = { memory: 0, storage: 0, reserved_memory: 0, reserved_storage: 0 };
   const streams = streamsIn((await asking.client.map()).map).length;
-  return { ...usage, streams, consumers: 0, domain, limits, api: { level: apiLevel, total: 0, errors: 0 } };
+  return { ...usage, streams, consumers: 0, domain, limits, api: { level: apiVersion, total: 0, errors: 0 } };
 }
 
 /** The bucket named by the first token that is a key-value stream name. */

@@ -19,7 +19,7 @@ import type { WritePlan } from './ordering/write-chain.js';
 import type { WriteOrder } from './ordering/write-order.js';
 import { dropMessages, dropMessagesWith } from './purges.js';
 import type { Arrival } from './receiver/tenure.js';
-import { firstToken, leaderlessRefusal, onBucket, type WriteParts, streamOf } from './streams.js';
+import { firstToken, leaderlessRefusal, onBucket, streamOf, type WriteParts } from './streams.js';
 import { optionsIn, type WriteRequest, writeRequestOf } from './write-headers.js';
 
 type PublishAck = { readonly stream: string; readonly seq: number; readonly domain: string | undefined };

@@ -1,5 +1,5 @@
 /** Lists the consumers of a bucket. Each lives on one node, so every node is asked for its own. */
-import { isRingraftError, type NodeId } from '../../../base/index.js';
+import { append, isRingraftError, type NodeId } from '../../../base/index.js';
 import type { Bus, BusSubscription, Inbox } from '../../../protocol/transport/index.js';
 import { consumerNamesSubject } from '../../../protocol/wire/index.js';
 
@@ -29,7 +29,7 @@ export async function namesAt(inbox: Inbox, cluster: string, nodeId: NodeId, buc
       const request = Buffer.from(`${bucket} ${names.at(-1) ?? ''}`);
       const { payload } = await inbox.request(consumerNamesSubject(cluster, nodeId), request, timeoutMs);
       page = JSON.parse(payload.toString()) as string[];
-      names.push(...page);
+      append(names, page);
     }
   } catch (error) {
     if (!isRingraftError(error, 'UNREACHABLE')) throw error;

@@ -1,7 +1,13 @@
 /** Finds the messages of an ordered bucket by their time, or by a filter with wildcards. */
 import { RingraftError } from '../../base/index.js';
-import type { KeyFilter, KeyVersion, VersionPage, VersionQuery } from '../../protocol/wire/index.js';
-import { type OrderedBucket, positionAfter, retainedVersions } from '../watch/index.js';
+import {
+  type KeyFilter,
+  type KeyVersion,
+  positionAfter,
+  type VersionPage,
+  type VersionQuery,
+} from '../../protocol/wire/index.js';
+import { type OrderedBucket, retainedVersions } from '../watch/index.js';
 import { everyKey, messagesIn, readMs, selectionIn } from './messages.js';
 import type { StreamParts } from './streams.js';
 

@@ -106,8 +106,9 @@ export class ChangeReader {
     const { confirms } = this;
     const page = await this.ask(true, this.control.signal);
     if (page.isCaughtUp) this.confirmed = confirms;
-    if (page.changes.length > 0 || page.isReset || !page.isCaughtUp) {
-      // The long poll began at an older position, so its changes could be older than this page's.
+    if (page.changes.length > 0 || page.isReset || !page.isCaughtUp || this.since === undefined) {
+      // The long poll began at an older position, so its changes could be older than this page's. Without a token it is
+      // a listing, which leaves out the versions that are replaced meanwhile.
       this.pollControl.abort();
       this.pollControl = new AbortController();
       this.poll = undefined;

@@ -425,3 +425,20 @@ test('a watch that stopped in the first page after a reset is reset again, even 
   await clock.advance(100);
   t.deepEqual([events, second.since], [['a=1', 'b=2', 'caughtUp'], '2-2']);
 });
+
+test('a reader that has confirmed an empty listing goes on from its token, and does not list again', async (t) => {
+  const { watcher, start, clock } = watchedBucket();
+  const node = start('n1');
+  const reader = watcher.read({ bucket: 'default', prefix: Buffer.alloc(0), isExact: false }, undefined);
+  reader.confirm();
+  const confirmed = reader.next();
+  await clock.advance(10);
+  const { since } = await confirmed;
+  reader.next().catch(() => {});
+  await clock.advance(10);
+  t.deepEqual(
+    node.asked.map((request) => request.since),
+    [undefined, since],
+  );
+  reader.close();
+});

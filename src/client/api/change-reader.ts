@@ -131,7 +131,7 @@ export class ChangeReader {
       const root = this.root ?? (await resultUnlessAborted(prefix(), signal));
       if (root === undefined) throw signal.reason;
       this.root = root;
-      const apiCall = () => new WatchCall(root, forms, { ...watched, since, isFresh });
+      const apiCall = () => new WatchCall(root, forms, watched, { since, isFresh });
       return this.withValues(await this.choice.ask(apiCall, signal, isFresh ? freshTimeoutMs : undefined));
     });
   }

@@ -31,7 +31,7 @@ export abstract class FormCall<Arguments extends unknown[] = [timeoutMs: number]
   private hasSwitched = false;
 
   constructor(
-    private readonly forms: RequestForms,
+    protected readonly forms: RequestForms,
     protected readonly bucket: string,
   ) {}
 

@@ -16,7 +16,9 @@ export type LongPollCall<T> = {
   tryOtherForm(): boolean;
   /** The subject that cancels an attempt to `subject`. Absent if a node responds at once. */
   cancelSubject?(subject: string): string;
-  /** The call for the page after this result. With it, the node may push further pages in response to one request. */
+  /** Whether the node may push further pages in response to one request. That takes `after`. */
+  readonly mayStream?: boolean;
+  /** The call for the page after this result. */
   after?(result: T): LongPollCall<T> & { readonly identity: string };
 };
 

@@ -276,8 +276,8 @@ export class LongPolls {
   }
 
   private offerFor({ apiCall, options, attempt }: Request): string | undefined {
-    const mayStream = options.identity !== undefined && options.keepsUp === true && attempt === undefined;
-    return apiCall.after === undefined ? undefined : this.pushed.offer(mayStream, this.requests.size);
+    const isWanted = options.identity !== undefined && options.keepsUp === true && attempt === undefined;
+    return apiCall.mayStream === true ? this.pushed.offer(isWanted, this.requests.size) : undefined;
   }
 
   private cohort(): Cohort<Attempt> {

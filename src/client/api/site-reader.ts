@@ -43,9 +43,9 @@ export class SiteReader {
     const { signal } = this.control;
     const keys = { bucket: this.bucket, prefix: emptyBytes, isExact: false };
     const page = await this.asking.untilAnswered(signal, async () => {
-      const asked = { ...keys, since: this.since, isFresh: false, isForSite: true, settled: this.settled() };
+      const asked = { since: this.since, isFresh: false, isForSite: true, settled: this.settled() };
       const root = await prefix();
-      const apiCall = () => new WatchCall(root, forms, asked);
+      const apiCall = () => new WatchCall(root, forms, keys, asked);
       const askedMs = clock.wallMs();
       return { ...(await this.choice.ask(apiCall, signal, waitMs)), askedMs };
     });

@@ -74,7 +74,7 @@ export type ChangePage = {
   readonly leader?: string;
 };
 
-export type WatchParameters = Watched & {
+export type WatchParameters = {
   readonly since: string | undefined;
   /** Respond as soon as all changes committed before the request are reported, without waiting for a new one. */
   readonly isFresh: boolean;
@@ -84,39 +84,57 @@ export type WatchParameters = Watched & {
   readonly settled?: string | undefined;
 };
 
-export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: string | undefined]> {
-  protected readonly subject: string;
-  private readonly subjectAtNode: string;
-  /** Absent for a mirror, whose every request must be validated, and which writes large pages more cheaply. */
-  readonly after?: (page: ChangePage) => WatchCall;
+const identities = new WeakMap<Watched, string>();
 
+/** Cached, because a reader needs it for every page. Bucket names contain no space. */
+function identityOf(watched: Watched): string {
+  let identity = identities.get(watched);
+  if (identity === undefined) {
+    const { bucket, prefix, isExact, filter = '', isStrict, versions } = watched;
+    identity = `${bucket} ${JSON.stringify(filter)} ${isExact} ${isStrict} ${versions} ${prefix.toString('latin1')}`;
+    identities.set(watched, identity);
+  }
+  return identity;
+}
+
+/** Each of many equal watchers creates one for every page, and only one of them is sent. So it computes nothing early. */
+export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: string | undefined]> {
   constructor(
     private readonly prefix: string,
     forms: RequestForms,
+    private readonly watched: Watched,
     private readonly asked: WatchParameters,
   ) {
-    super(forms, asked.bucket);
-    this.subject = `${prefix}.watch.${asked.bucket}`;
-    this.subjectAtNode = `${prefix}.watch-at.${asked.bucket}`;
-    if (asked.isStrict !== true && asked.isForSite !== true && asked.versions === undefined)
-      this.after = ({ since }) => new WatchCall(prefix, forms, { ...asked, since });
+    super(forms, watched.bucket);
   }
 
-  /** Equal for two calls only if they ask for the same. Bucket names and tokens contain no space. */
+  protected get subject(): string {
+    return `${this.prefix}.watch.${this.bucket}`;
+  }
+
+  /** Equal for two calls only if they ask for the same. Tokens contain no space. */
   get identity(): string {
-    const { bucket, prefix, isExact, isStrict, versions, since, isFresh, isForSite, settled } = this.asked;
-    const filter = JSON.stringify(this.asked.filter ?? '');
-    return `${bucket} ${filter} ${isExact} ${isStrict} ${versions} ${isFresh} ${isForSite} ${settled} ${since} ${prefix.toString('latin1')}`;
+    const { since, isFresh, isForSite, settled } = this.asked;
+    return `${since} ${isFresh} ${isForSite} ${settled} ${identityOf(this.watched)}`;
+  }
+
+  /** False for a mirror, whose every request must be validated, and which writes large pages more cheaply. */
+  get mayStream(): boolean {
+    return this.watched.isStrict !== true && this.watched.versions === undefined && this.asked.isForSite !== true;
+  }
+
+  after({ since }: ChangePage): WatchCall {
+    return new WatchCall(this.prefix, this.forms, this.watched, { since, isFresh: false });
   }
 
   /** The subject and the headers that both forms have. */
   private addressTo(node: string | undefined) {
-    const asked = this.asked;
-    const subject = node === undefined ? this.subject : this.subjectAtNode;
-    const lineage = asked.isStrict === true ? strictLineage : 'true';
+    const { isStrict, versions } = this.watched;
+    const subject = node === undefined ? this.subject : `${this.prefix}.watch-at.${this.bucket}`;
+    const lineage = isStrict === true ? strictLineage : 'true';
     const named = {
       [lineageHeader]: lineage,
-      ...(asked.versions && { [versionsHeader]: asked.versions }),
+      ...(versions && { [versionsHeader]: versions }),
       ...(node === undefined ? {} : { [nodeHeader]: node }),
     };
     return { subject, named };
@@ -124,7 +142,8 @@ export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: 
 
   protected bodyForm(timeoutMs: number, beat: string, node: string | undefined): Outgoing {
     const { subject, named } = this.addressTo(node);
-    const { prefix, isExact, filter, since, isFresh, isForSite, settled } = this.asked;
+    const { prefix, isExact, filter } = this.watched;
+    const { since, isFresh, isForSite, settled } = this.asked;
     const fields = {
       prefix,
       exact: isExact,
@@ -144,8 +163,9 @@ export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: 
 
   protected keyForm(timeoutMs: number, beat: string, node: string | undefined): Outgoing | string {
     const { subject, named } = this.addressTo(node);
-    const { isExact, filter, since, isFresh } = this.asked;
-    const behind = behindBucket(this.asked);
+    const { isExact, filter } = this.watched;
+    const { since, isFresh } = this.asked;
+    const behind = behindBucket(this.watched);
     if (behind === undefined) return 'these do not fit there';
     const headers = {
       ...named,

@@ -40,7 +40,7 @@ test('the request of a strict watcher reaches the watches as one, with lineage',
   });
   for (const isStrict of [true, false]) {
     const watched = { bucket: 'default', prefix: Buffer.alloc(0), isExact: false, isStrict };
-    const question = new WatchCall('kv', new RequestForms(), { ...watched, since: undefined, isFresh: false });
+    const question = new WatchCall('kv', new RequestForms(), watched, { since: undefined, isFresh: false });
     const { headers } = question.message(1000, '_INBOX.b', undefined);
     await ask('kv.watch.default', { beat: '_INBOX.b' }, { [lineageHeader]: headers?.[lineageHeader] ?? '' });
   }

@@ -131,7 +131,11 @@ class Session {
         ttlMs: this.flags.hasBucketLimits ? watchedBucketTtlMs : undefined,
         connect: (host) => cluster.connectForChanges(host, this.limits.clientMs),
       },
-      jetStream: { name: orderedBucket, connect: (host) => cluster.connectForJetStream(host, this.limits.clientMs) },
+      jetStream: {
+        name: orderedBucket,
+        connect: (host) => cluster.connectForJetStream(host, this.limits.clientMs),
+        connectForChanges: (host) => cluster.connectForChanges(host, this.limits.clientMs),
+      },
       contend: cluster.contend(this.limits.lockClientMs),
       speed,
       workloads,

@@ -1,4 +1,5 @@
 /** What the `jetstream` workload needs of a JetStream client. */
+import type { ChangesConnection } from '../../../client/connection/index.js';
 import type { Outcome } from '../operation.js';
 
 /** `value` is undefined for a deletion. */
@@ -30,4 +31,6 @@ export type JetStreamBucket = {
   readonly name: string;
   /** Connects to that host's broker only. The run closes the connection. */
   readonly connect: (host: string) => Promise<JetStreamConnection>;
+  /** If given, each host also watches the bucket through Ringraft's own client. */
+  readonly connectForChanges?: (host: string) => Promise<ChangesConnection>;
 };

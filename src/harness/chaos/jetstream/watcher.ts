@@ -9,7 +9,7 @@ export type WatcherParts = {
   readonly name: string;
   readonly host: string;
   readonly shard: number;
-  readonly bucket: KvBucket;
+  readonly bucket: Pick<KvBucket, 'watch'>;
   /** A prefix is empty or ends with a dot. */
   readonly keys: KeySelection;
   /** The run's clock. */

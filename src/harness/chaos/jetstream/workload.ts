@@ -6,11 +6,13 @@
  * bucket, so a watcher is owed it however far it falls behind.
  */
 import { highest, messageOf, pause, type Random, RingraftError } from '../../../base/index.js';
+import type { ChangesConnection } from '../../../client/connection/index.js';
 import { isSelectedBy, judgeOrdered, type KeySelection, orderedHistory } from '../judges/index.js';
 import { isAcknowledged, type Operation, type ReceivedWatchEvent, revisionOf } from '../operation.js';
 import { type Spread, spread } from '../unavailability.js';
 import { chance, Pacer, type Workload, type WorkloadContext, type WorkloadReport } from '../workload.js';
 import type { JetStreamBucket, JetStreamConnection, KvBucket } from './ports.js';
+import { typescriptWatch } from './typescript-watch.js';
 import { Watcher } from './watcher.js';
 
 export type JetStreamStatistics = {
@@ -48,6 +50,7 @@ type Client = {
   readonly connection: JetStreamConnection;
   readonly hasty: KvBucket;
   readonly patient: KvBucket;
+  readonly changes: ChangesConnection | undefined;
 };
 
 const usualTimeoutMs = 5000;
@@ -83,7 +86,13 @@ async function clientOn(host: string, { ground, bucket }: JetStreamParts): Promi
   const open = (timeoutMs: number): Promise<KvBucket> =>
     untilServed(ground, () => connection.open(bucket.name, timeoutMs));
   const patient = await open(Math.max(usualTimeoutMs, ground.limits.attemptMs));
-  return { host, connection, patient, hasty: await open(ground.timeoutMs) };
+  return {
+    host,
+    connection,
+    patient,
+    hasty: await open(ground.timeoutMs),
+    changes: await bucket.connectForChanges?.(host),
+  };
 }
 
 export class JetStreamWorkload implements Workload {
@@ -106,10 +115,14 @@ export class JetStreamWorkload implements Workload {
     private readonly parts: JetStreamParts,
     private readonly clients: readonly Client[],
   ) {
-    this.watchers = clients.map((client, at) =>
-      this.watcherOn(client, `j${at + 1}`, selections[at % selections.length] as KeySelection),
-    );
-    this.reader = this.watcherOn(clients[0] as Client, readerName, everything);
+    this.watchers = clients.flatMap(({ host, patient, changes }, at) => {
+      const keys = selections[at % selections.length] as KeySelection;
+      const own =
+        changes && this.watcherOn(host, { watch: typescriptWatch(changes, parts.bucket.name) }, `t${at + 1}`, keys);
+      return [this.watcherOn(host, patient, `j${at + 1}`, keys), ...(own ? [own] : [])];
+    });
+    const { host, patient } = clients[0] as Client;
+    this.reader = this.watcherOn(host, patient, readerName, everything);
   }
 
   /** Resolves once every host watches the bucket. */
@@ -119,7 +132,7 @@ export class JetStreamWorkload implements Workload {
     return workload;
   }
 
-  private watcherOn({ host, patient: bucket }: Client, name: string, keys: KeySelection): Watcher {
+  private watcherOn(host: string, bucket: Pick<KvBucket, 'watch'>, name: string, keys: KeySelection): Watcher {
     const { ground, shard, nowMs, note } = this.parts;
     const record = (hearing: ReceivedWatchEvent): void => {
       this.heard.push(hearing);
@@ -192,7 +205,7 @@ export class JetStreamWorkload implements Workload {
     await this.untilCaughtUp(all);
     this.caughtUpMs = ground.clock.nowMs() - beganMs;
     await Promise.all(all.map((watcher) => watcher.end()));
-    await Promise.all(this.clients.map(({ connection }) => connection.close()));
+    await Promise.all(this.clients.flatMap(({ connection, changes }) => [connection.close(), changes?.close()]));
     const { violations, superseded } = judgeOrdered(this.writes, this.heard);
     for (const violation of violations) ground.report(violation);
     for (const { parts } of this.watchers) this.superseded += superseded.get(parts.name) ?? 0;

@@ -12,6 +12,8 @@ import { chance, pick } from '../workload.js';
 const stayMs = [5000, 20_000] as const;
 const awayMs = [0, 2000] as const;
 const askEveryMs = 1000;
+/** A reader that pauses this long after a page is pushed nothing, and uses long polls. */
+const slowReaderPauseMs = 100;
 
 export type ListenerParts = {
   readonly clock: Clock;
@@ -77,11 +79,13 @@ export class Listener {
     this.timers = [leave];
     this.asks = !this.asks;
     if (this.asks) this.askLater(changes);
+    const isSlow = chance(random, 30);
     for (;;) {
       const page = await changes.next();
       // A page that arrives after the watcher left is dropped. The watcher receives it again when it resumes.
       if (this.changes !== changes) return;
       this.take(page);
+      if (isSlow && chance(random, 70)) await pause(clock, slowReaderPauseMs);
     }
   }
 

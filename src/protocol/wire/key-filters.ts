@@ -11,28 +11,50 @@ export type KeyFilter = {
   readonly matches: (key: string) => boolean;
 };
 
-/** The only pattern of this shape that matches the key, if there is one. A shape has '' for each token that is no wildcard. */
-function maskedBy(shape: readonly string[], tokens: readonly string[]): string | undefined {
-  const fits = shape.at(-1) === '>' ? tokens.length >= shape.length : tokens.length === shape.length;
-  return fits ? shape.map((wildcard, at) => wildcard || tokens[at]).join('.') : undefined;
+type Pattern = readonly string[];
+
+/** Token by token, and a pattern before those that it begins. */
+function comparePatterns(one: Pattern, other: Pattern): number {
+  const at = one.findIndex((token, at) => token !== other[at]);
+  if (at < 0 || at === other.length) return one.length - other.length;
+  return (one[at] as string) < (other[at] as string) ? -1 : 1;
 }
 
-/** Patterns with their wildcards in the same places share one look-up, so a key costs the same for one as for a thousand. */
-function matcherOf(patterns: readonly (readonly string[])[]): KeyFilter['matches'] {
-  const shapes = new Map<string, readonly string[]>();
-  const texts = new Set<string>();
-  for (const pattern of patterns) {
-    const shape = pattern.map((token) => (token === '*' || token === '>' ? token : ''));
-    if (shape.some(Boolean)) shapes.set(shape.join('.'), shape);
-    texts.add(pattern.join('.'));
-  }
-  if (texts.has('>')) return () => true;
+/**
+ * The sorted patterns serve as a trie: those that share their first tokens form a range. So a key costs little more for a
+ * thousand patterns than for one. A `>` before the end of a pattern is no wildcard.
+ */
+function matcherOf(patterns: readonly Pattern[]): KeyFilter['matches'] {
+  const sorted = [...patterns].sort(comparePatterns);
+  /** The first pattern of the range whose token at `at` is after `token` or, with `orEqual`, equal to it. */
+  const boundOf = (from: number, to: number, at: number, token: string, orEqual: boolean): number => {
+    let [low, high] = [from, to];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const own = sorted[middle]?.[at];
+      if (own !== undefined && (orEqual ? own >= token : own > token)) high = middle;
+      else low = middle + 1;
+    }
+    return low;
+  };
   return (key) => {
-    if (texts.has(key)) return true;
-    const tokens = shapes.size === 0 ? [] : key.split('.');
-    for (const shape of shapes.values()) {
-      const masked = maskedBy(shape, tokens);
-      if (masked !== undefined && texts.has(masked)) return true;
+    const tokens = key.split('.');
+    // The patterns of each range match the tokens before `at`.
+    const ranges = [{ at: 0, from: 0, to: sorted.length }];
+    for (let range = ranges.pop(); range !== undefined; range = ranges.pop()) {
+      const { at, from, to } = range;
+      const token = tokens[at];
+      if (token === undefined) {
+        if (sorted[from]?.length === at) return true;
+        continue;
+      }
+      for (const wanted of token === '*' || token === '>' ? ['>', '*'] : ['>', '*', token]) {
+        const first = boundOf(from, to, at, wanted, true);
+        if (first === to || sorted[first]?.[at] !== wanted) continue;
+        if (wanted === '>' && sorted[first]?.length === at + 1) return true;
+        if (wanted === '*' || wanted === token)
+          ranges.push({ at: at + 1, from: first, to: boundOf(first, to, at, wanted, false) });
+      }
     }
     return false;
   };
@@ -56,11 +78,12 @@ export function filterOfAll(all: readonly string[]): KeyFilter {
   // shorter.
   const isWhole = patterns.some(({ length }) => length === tokens.length);
   const behind = isOneKey ? tokens : isWhole ? tokens.slice(0, -1) : tokens;
+  const isEverything = all.includes('>');
   return {
     prefix: isOneKey ? tokens.join('.') : behind.map((token) => `${token}.`).join(''),
     patterns: all,
     isOneKey,
-    isEverything: all.includes('>'),
-    matches: matcherOf(patterns),
+    isEverything,
+    matches: isEverything ? () => true : matcherOf(patterns),
   };
 }

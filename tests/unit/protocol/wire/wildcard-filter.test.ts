@@ -20,6 +20,26 @@ test('a pattern matches the bytes of a key as it matches its text, and its prefi
   }
 });
 
+test('several patterns match the keys that one of them matches', (t) => {
+  const keys = upToThree(['a', 'ab', '', '*', '>']);
+  const patterns = upToThree(['a', 'ab', '*', '>']).filter((each) => !each.includes('>.'));
+  for (let step = 2; step < 30; step++) {
+    const some = patterns.filter((each, at) => at % step === step % 3 && each !== '>');
+    const filters = some.map((pattern) => new WildcardFilter(pattern));
+    const matching = keys.filter((key) => filters.some((filter) => filter.matches(Buffer.from(key))));
+    t.deepEqual(keys.filter(filterOfAll(some).matches), matching, some.join(' '));
+  }
+});
+
+test('a key is not compared with each of many patterns, wherever their wildcards are', (t) => {
+  const patternOf = (number: number) =>
+    [...number.toString(2).padStart(15, '0')].map((bit) => 'z*'[Number(bit)]).join('.');
+  const { matches } = filterOfAll(Array.from({ length: 20_000 }, (_, at) => patternOf(at)));
+  // One comparison for each pair would take minutes.
+  const keys = Array.from({ length: 20_000 }, (_, at) => `${'a.'.repeat(14)}${at}`);
+  t.deepEqual([...keys, `z.${'a.'.repeat(13)}a`].filter(matches), [`z.${'a.'.repeat(13)}a`]);
+});
+
 test('a wildcard matches bytes that are not text', (t) => {
   t.true(new WildcardFilter('a.*').matches(Buffer.from([0x61, 0x2e, 0xff, 0x20])));
 });

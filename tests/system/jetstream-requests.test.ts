@@ -58,7 +58,8 @@ async function open({ url }: { readonly url: string }): Promise<NatsConnection> 
   return connection;
 }
 
-const connection = await open(await startRingraft(t));
+const ringraft = await startRingraft(t);
+const connection = await open(ringraft);
 const ours = doorOf(connection);
 const isRecent = Number(connection.info?.version.split('.')[1]) >= 15;
 const doors = { Ringraft: ours, ...(isRecent && { JetStream: doorOf(await open(await startJetStream(t))) }) };
@@ -173,6 +174,21 @@ t.test('a write cannot name other keys than that of its subject', async (t) => {
   const expecting = { 'Nats-Expected-Last-Subject-Sequence': '3' };
   const other = { ...expecting, 'Nats-Expected-Last-Subject-Sequence-Subject': '$KV.b.b.1' };
   t.has(await ours.put('b.c', 'v', other), { error: { err_code: 10003 } });
+});
+
+t.test('the subject of a get matches no more keys than a permission for it would', async (t) => {
+  t.equal(await ours.get('b.$KV.b.*.2', {}), '6');
+  // NATS lets a user with a permission for `*` publish to `>`.
+  for (const subject of ['>', '$KV.>', '$KV.b.>', '$KV.b.>.2']) t.equal(await ours.get(`b.${subject}`, {}), '(400)');
+  t.equal(await ours.get('b', { last_by_subj: '$KV.b.a.>' }), '6');
+});
+
+t.test('a get with wildcards omits a key with a line break', async (t) => {
+  await ours.create('broken');
+  const client = await ringraft.cluster.client();
+  for (const key of ['a', 'line\nbreak', 'b', 'last\nline']) await client.put('broken', key, 'v');
+  t.equal(await ours.get('broken', { batch: 9, seq: 1 }), '1/1 3/0 (204)/0');
+  t.equal(await ours.get('broken', { last_by_subj: '>' }), '3');
 });
 
 t.test('a batch ends at 4 MiB, and multi_last at 1,024 keys', async (t) => {

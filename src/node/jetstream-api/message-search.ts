@@ -8,7 +8,7 @@ import {
   type VersionQuery,
 } from '../../protocol/wire/index.js';
 import { type OrderedBucket, retainedVersions } from '../watch/index.js';
-import { everyKey, messagesIn, readMs, selectionIn } from './messages.js';
+import { everyKey, hasLineBreak, messagesIn, readMs, selectionIn } from './messages.js';
 import type { StreamParts } from './streams.js';
 
 /** The revisions before the newest in which the last match is looked for first. */
@@ -37,6 +37,7 @@ export class MessageSearch {
   /** Yields pages with only the matching messages, until one reaches the bucket's newest revision. */
   async *pages(filter: KeyFilter | undefined, first: Partial<VersionQuery>): AsyncGenerator<VersionPage> {
     const selection = filter === undefined ? everyKey : selectionIn(filter);
+    const selects = (key: string): boolean => filter === undefined || (filter.matches(key) && !hasLineBreak(key));
     const after = Math.min(first.after ?? 0, 2 ** 48);
     for (let query = { ...retainedVersions, ...first, after }; ; ) {
       if (this.parts.clock.nowMs() >= this.endsMs)
@@ -45,7 +46,7 @@ export class MessageSearch {
       // A first page diverges only if it begins beyond the newest revision.
       if (page.isDiverged && query.after === after) return;
       if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back');
-      const versions = messagesIn(page, this.bucket).filter(({ key }) => filter?.matches(key.toString()) !== false);
+      const versions = messagesIn(page, this.bucket).filter(({ key }) => selects(key.toString()));
       yield { ...page, versions };
       if (page.upTo >= page.head.revision) return;
       // A search for one message begins with the smallest page.

@@ -7,10 +7,10 @@ import {
   type MapBucket,
   Mark,
   maxTtlMs,
+  positionAfter,
   responseNeedsWords,
   usualMarkerTtlMs,
   type VersionPage,
-  positionAfter,
 } from '../../protocol/wire/index.js';
 import { type OrderedBucket, type OrderedReads, retainedVersions, type Selection } from '../watch/index.js';
 
@@ -59,6 +59,9 @@ export function isMessage(version: KeyVersion, { ttlMs }: MapBucket, wallMs: num
 
 export const messagesIn = ({ versions, wallMs }: VersionPage, bucket: MapBucket): readonly KeyVersion[] =>
   versions.filter((version) => isMessage(version, bucket, wallMs));
+
+/** No header can have such a subject. */
+export const hasLineBreak = (subject: string): boolean => /[\r\n]/.test(subject);
 
 export const selectionIn = ({
   prefix,

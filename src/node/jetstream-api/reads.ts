@@ -16,7 +16,7 @@ import {
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { badRequest, noMessage, noStream, type Refusal, unserved } from './errors.js';
 import { MessageSearch } from './message-search.js';
-import { headersOf, unsendableWords } from './messages.js';
+import { hasLineBreak, headersOf, unsendableWords } from './messages.js';
 import { type Body, type FieldTypes, firstMsFrom, setFieldsOf } from './request-fields.js';
 import { bucketOf, keyOf, leaderlessRefusal, onBucket, type StreamParts, subjectOf } from './streams.js';
 
@@ -36,6 +36,8 @@ export type MessageQuery = {
   readonly multi_last?: readonly string[];
   readonly up_to_seq?: number;
   readonly up_to_time?: string;
+  /** `last_by_subj` is the end of the request's subject, so permissions may have matched it. */
+  readonly isInSubject?: true;
 };
 
 const queryFields: FieldTypes = {
@@ -113,12 +115,12 @@ export async function findMessage(
 ): Promise<Found | Refusal> {
   const subject = query.last_by_subj ?? query.next_by_subj;
   // The response repeats the subject in a header.
-  if (/[\r\n]/.test(subject ?? '')) return badRequest('a subject has no line break');
+  if (hasLineBreak(subject ?? '')) return badRequest('a subject has no line break');
   return readStream(parts, operation, stream, async (bucket) => {
     if (isOrdered(bucket))
       return query.last_by_subj === undefined
         ? nextMessage(new MessageSearch(parts, bucket), query)
-        : lastMessage(parts, bucket, query.last_by_subj);
+        : lastMessage(parts, bucket, query.last_by_subj, query.isInSubject === true);
     if (query.start_time !== undefined) return unserved(operation, 'start_time requires an ordered bucket');
     if (subject === undefined) return unserved(operation, bySequence);
     if (hasWildcards(subject)) return withoutWildcards;
@@ -155,15 +157,23 @@ function messageOf(bucket: OrderedBucket, key: string, version: Version & Pick<K
 export function foundOf(bucket: OrderedBucket, version: KeyVersion): Found {
   if (lacksValue(version)) throw new RingraftError('TOO_LARGE', unsendableWords(version.valueBytes));
   const key = version.key.toString();
-  if (/[\r\n]/.test(key)) throw new RingraftError('BAD_REQUEST', 'the key has a line break, so it cannot be a subject');
+  if (hasLineBreak(key)) throw new RingraftError('BAD_REQUEST', 'the key has a line break, so it cannot be a subject');
   return messageOf(bucket, key, version);
 }
 
-async function lastMessage(parts: StreamParts, bucket: OrderedBucket, subject: string): Promise<Found | Refusal> {
+async function lastMessage(
+  parts: StreamParts,
+  bucket: OrderedBucket,
+  subject: string,
+  isInSubject: boolean,
+): Promise<Found | Refusal> {
   const key = keyOf(subject, bucket.name);
   // A wildcard may be part of a key that a client wrote with its validation turned off.
   const exact = key ? await orderedCallsOf(parts.client).last(bucket, key) : undefined;
   if (exact !== undefined && exact.mark !== Mark.Hidden) return messageOf(bucket, key as string, exact);
+  // NATS lets a user with a permission for one token (`*`) publish to `>`.
+  if (isInSubject && subject.split('.').includes('>'))
+    return badRequest('the subject of a request cannot have >: put last_by_subj into the body, or use *');
   const filter = hasWildcards(subject) ? filterIn(bucket, [subject]) : undefined;
   const version = filter && (await new MessageSearch(parts, bucket).last(filter)).version;
   return version === undefined ? noMessage : foundOf(bucket, version);

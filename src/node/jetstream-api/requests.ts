@@ -163,13 +163,13 @@ function bodyOf({ payload }: BusMessage): Body | undefined {
 
 /** The query of a direct get, or the description of status 408. `subject` is the end of the request's subject. */
 function directQueryOf(subject: string, message: BusMessage): MessageQuery | string {
-  if (subject !== '' && message.payload.length === 0) return { last_by_subj: subject };
+  if (subject !== '' && message.payload.length === 0) return { last_by_subj: subject, isInSubject: true };
   const body = bodyOf(message);
   const query = body && queryOf(body);
   if (query === undefined || 'error' in query) return 'Malformed Request';
   if (subject !== '') {
     const selects = Object.keys(query).some((field) => field !== 'no_hdr' && field !== 'max_bytes');
-    return selects ? 'Bad Request' : { ...query, last_by_subj: subject };
+    return selects ? 'Bad Request' : { ...query, last_by_subj: subject, isInSubject: true };
   }
   if (selectsNothing(query)) return 'Empty Request';
   return isContradictory(query) ? 'Bad Request' : query;

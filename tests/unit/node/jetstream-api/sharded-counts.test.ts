@@ -1,18 +1,20 @@
 /** Goal: the counts of a sharded bucket are fresh while that is cheap, and no request waits long for one. */
 import test from '#ava';
 import { pause, RingraftError } from '../../../../src/base/index.js';
+import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { ShardedCounts } from '../../../../src/node/jetstream-api/sharded-counts.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /** A scan lists the keys that exist at its start, takes `scanMs` for the last one, and then fails if `isDown`. */
 function start(keys: number, scanMs = 10) {
   const clock = new VirtualClock();
-  const bucket = { id: 1, name: 'b', keys, scans: 0, isDown: false };
+  const bucket = { id: 1, name: 'b', keys, scans: 0, isDown: false, hasLeaders: true };
   const item = { key: Buffer.from('key'), valueBytes: 7 };
-  async function* scan() {
+  async function* scan(_: string, { onLevel }: ScanOptions) {
     bucket.scans++;
     for (let left = bucket.keys; left > 1; left--) yield item;
     await pause(clock, scanMs);
+    if (!bucket.hasLeaders) onLevel?.('one');
     if (bucket.isDown) throw new RingraftError('NO_LEADER', 'a shard is down');
     yield item;
   }
@@ -52,3 +54,23 @@ test('a slow count gives a lower bound, delays only its first requests, and goes
   await clock.advance(10_000);
   t.is(await keysNow(), 5, 'a failed count does not replace a whole one');
 });
+
+for (const [fault, state, keys] of [
+  ['is down', { isDown: true }, 4],
+  ['has no leader', { hasLeaders: false }, 5],
+] as const) {
+  test(`while a shard ${fault}, only the first request waits for a count`, async (t) => {
+    const { clock, bucket, keysNow } = start(5, 1000);
+    Object.assign(bucket, state);
+    await keysNow();
+    for (let open = 0; open < 100; open++) {
+      const startMs = clock.nowMs();
+      t.deepEqual([await keysNow(), clock.nowMs()], [keys, startMs]);
+      await clock.advance(700);
+    }
+    Object.assign(bucket, { isDown: false, hasLeaders: true });
+    await clock.advance(60_000);
+    bucket.keys = 9;
+    t.is(await keysNow(), 9, 'requests wait again later');
+  });
+}

@@ -158,6 +158,8 @@ export const featureLevels = {
   branchDigests: 16,
   /** A leader keeps an ordered bucket as it was when a JetStream listing began. */
   pinnedListings: 16,
+  /** A bucket notes that a JetStream client has declared all its settings, and the manager checks the origin of a moved one. */
+  declaredBuckets: 16,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

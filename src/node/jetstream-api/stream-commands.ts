@@ -13,8 +13,10 @@ import {
   echoedIn,
   echoedOf,
   filterOfAll,
+  isDeclared,
   liveBucket,
   type MapBucket,
+  withoutEcho,
 } from '../../protocol/wire/index.js';
 import { isOrdered } from '../watch/index.js';
 import {
@@ -70,7 +72,7 @@ export async function configureStream(
   const isUpdate = operation === 'STREAM.UPDATE' && parts.managesBuckets;
   // Programs for release 0.2 open an administrator's bucket with labels and replicas that it lacks. The response has the real ones.
   const isSharded = known !== undefined && known.ordered !== true;
-  const isUnlabelled = isSharded && known.description === undefined && known.metadata === undefined;
+  const isUnlabelled = isSharded && known.description === undefined && withoutEcho(known.metadata) === undefined;
   const ignoresLabels = !parts.managesBuckets || (isUnlabelled && !isUpdate);
   const wanted = wantedSettings(ignoresLabels ? { ...config, description: null, metadata: null } : config);
   if ('error' in wanted) return wanted;
@@ -78,7 +80,7 @@ export async function configureStream(
   if (known === undefined && isUpdate) return noStream;
   const why = whyUnserved(name, isSharded ? withoutPlacement(config) : config, map.replication);
   if (why !== undefined) return unserved(operation, why);
-  const storage = known && echoedIn(known)?.storage;
+  const storage = known !== undefined && isDeclared(known) ? echoedIn(known)?.storage : undefined;
   if (storage !== undefined && storage !== echoedOf(config).storage) return otherStorage;
   if (known?.evict !== undefined && wanted.maxBytes === 0) {
     return unserved(operation, `bucket ${name} is a cache, and would lose its eviction policy: keep max_bytes`);
@@ -88,7 +90,7 @@ export async function configureStream(
   try {
     const { bucket } = await runBucketCommand(
       parts.client,
-      { op, name, ...settingsFor(config, wanted, known) },
+      { op, name, ...settingsFor(config, wanted, known, map) },
       managerMs,
     );
     isConfigured = true;

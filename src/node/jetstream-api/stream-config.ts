@@ -1,13 +1,17 @@
 /** Compares the configuration of a requested stream with a bucket, and translates it into bucket settings. Pure. */
 
 import { isDeepStrictEqual } from 'node:util';
+import { supports } from '../../base/index.js';
 import {
   bucketSettingList,
+  type ClusterMap,
   echoEntry,
   echoedIn,
   echoedOf,
   encodeEchoed,
   hasSettingType,
+  isDeclared,
+  levelOf,
   type MapBucket,
   misspeltField,
   mistypedField,
@@ -106,8 +110,8 @@ export function whyUnserved(bucket: string, config: StreamConfig, replication: n
 }
 
 /**
- * Describes each requested setting that the bucket does not have. If clients manage the bucket, every setting counts, as in
- * JetStream. The bucket of an administrator may have limits and labels that a program does not mention.
+ * Describes each requested setting that the bucket does not have. If clients manage the bucket and one has declared it,
+ * every setting counts, as in JetStream. Any other bucket may have limits and labels that a program does not mention.
  */
 export function differences(
   config: StreamConfig,
@@ -116,7 +120,7 @@ export function differences(
   managesBuckets: boolean,
 ): readonly string[] {
   const { name, ttlMs, maxValueBytes, maxBytes = 0, history = 1 } = bucket;
-  const echoed = managesBuckets ? echoedIn(bucket) : undefined;
+  const echoed = managesBuckets && isDeclared(bucket) ? echoedIn(bucket) : undefined;
   const differs = (asked: unknown, actual: unknown): boolean =>
     (echoed !== undefined || Boolean(asked)) && !isDeepStrictEqual(asked, actual);
   const found: string[] = [];
@@ -151,17 +155,28 @@ export function settingsFor(
   config: StreamConfig,
   wanted: WantedSettings,
   known: MapBucket | undefined,
+  map: ClusterMap,
 ): RequestedBucketSettings {
   if (known === undefined || known.ordered === true) {
     const origin = known?.metadata?.[originEntry];
     const metadata = {
       ...wanted.metadata,
-      [echoEntry]: encodeEchoed(config),
+      [echoEntry]: encodeEchoed(config, supports(levelOf(map), 'declaredBuckets')),
       ...(origin && { [originEntry]: origin }),
     };
     return { description: '', markerTtlMs: 0, ...wanted, metadata, ordered: true };
   }
   // An update replaces the labels. A manager of release 0.2 refuses these fields, so they are sent only if needed.
   const { markerTtlMs: _, ...ofSharded } = wanted;
-  return { ...(known.description && { description: '' }), ...(known.metadata && { metadata: {} }), ...ofSharded };
+  const settings = {
+    ...(known.description && { description: '' }),
+    ...(known.metadata && { metadata: {} }),
+    ...ofSharded,
+  };
+  const echoed = echoedIn(known);
+  if (echoed === undefined) return settings;
+  // `ringraft/kv` has created the bucket. These are the settings without effect that it can choose.
+  const { storage, compression, num_replicas: replicas } = echoedOf(config);
+  const echo = encodeEchoed({ ...echoed, storage, compression, num_replicas: Math.min(replicas, map.replication) });
+  return { ...settings, metadata: { ...wanted.metadata, [echoEntry]: echo } };
 }

@@ -1,7 +1,9 @@
 /** Describes buckets as streams: their configuration, and their state. */
+import { supports } from '../../base/index.js';
 import {
   type ClusterMap,
   echoedIn,
+  levelOf,
   type MapBucket,
   usualDuplicateWindow,
   withoutEcho,
@@ -125,7 +127,8 @@ export async function streamInfo(
     if (request.subjects_filter && keys)
       return badRequest('subjects_filter is not served: list the keys with a consumer');
     if (request.deleted_details && gaps) return badRequest('deleted_details is not served');
-    return info;
+    // A manager of release 0.3 does not check the origin of a bucket, so only this field stops that release's `kvctl move-in`.
+    return supports(levelOf(map), 'declaredBuckets') ? info : { ...info, served_by: 'ringraft' };
   });
 }
 

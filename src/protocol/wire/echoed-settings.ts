@@ -18,7 +18,7 @@ export const originOfStream = (stream: string, createdMs: number): string =>
  */
 export const ringraftHeader = 'Ringraft-Served';
 
-/** nats-server's values for a field that a request leaves out. The positions are stored: only append. */
+/** nats-server's values for a field that a request leaves out. The positions are stored, and `declaredAt` follows them. */
 const defaults = {
   num_replicas: 1,
   storage: 'file',
@@ -35,6 +35,7 @@ const defaults = {
 export type Echoed = typeof defaults;
 
 const names = Object.keys(defaults) as readonly (keyof Echoed)[];
+const declaredAt = 10;
 const usualDuplicateWindowNs = 120e9;
 
 const words: Partial<Record<keyof Echoed, readonly unknown[]>> = {
@@ -63,21 +64,31 @@ export function echoedOf(config: Readonly<Record<string, unknown>>): Echoed {
   return hasMarkers ? { ...echoed, allow_msg_ttl: true, allow_rollup_hdrs: true } : echoed;
 }
 
-/** The values as a compact list, since all labels of the cluster share one message. */
-export function encodeEchoed(config: Readonly<Record<string, unknown>>): string {
-  const values = Object.values(echoedOf(config));
+/** The values as a compact list, since all labels of the cluster share one message. See `isDeclared`. */
+export function encodeEchoed(config: Readonly<Record<string, unknown>>, isDeclared = false): string {
+  const values = [...Object.values(echoedOf(config)), ...(isDeclared ? [true] : [])];
   return JSON.stringify(values.map((value) => (typeof value === 'boolean' ? Number(value) : value)));
 }
 
-/** Undefined if no JetStream client has configured the bucket, or an administrator has overwritten the entry. */
-export function echoedIn({ metadata }: Pick<MapBucket, 'metadata'>): Echoed | undefined {
-  let values: unknown;
+function storedIn({ metadata }: Pick<MapBucket, 'metadata'>): readonly unknown[] | undefined {
   try {
-    values = JSON.parse(metadata?.[echoEntry] ?? 'null');
+    const values: unknown = JSON.parse(metadata?.[echoEntry] ?? 'null');
+    return Array.isArray(values) ? values : undefined;
   } catch {
     return undefined;
   }
-  if (!Array.isArray(values)) return undefined;
+}
+
+/**
+ * Whether a JetStream client has given the bucket all its settings, so that a request without one of them conflicts. Release 0.3
+ * opened a bucket for such a request, and programs may rely on that for the buckets that it has stored.
+ */
+export const isDeclared = (bucket: Pick<MapBucket, 'metadata'>): boolean => storedIn(bucket)?.[declaredAt] === 1;
+
+/** Undefined if no client has chosen such settings, or an administrator has overwritten the entry. */
+export function echoedIn(bucket: Pick<MapBucket, 'metadata'>): Echoed | undefined {
+  const values = storedIn(bucket);
+  if (values === undefined) return undefined;
   const storedAt = (name: keyof Echoed, at: number): unknown =>
     typeof defaults[name] === 'boolean' ? values[at] === 1 : values[at];
   const echoed = Object.fromEntries(names.map((name, at) => [name, storedAt(name, at) ?? defaults[name]]));

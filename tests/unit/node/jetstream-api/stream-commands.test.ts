@@ -1,14 +1,21 @@
 /** Goal: a program that declares its bucket at every start can use one that an administrator has created, and no other settings get lost. */
 import test from '#ava';
+import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { configureStream } from '../../../../src/node/jetstream-api/stream-commands.js';
+import { streamInfo } from '../../../../src/node/jetstream-api/stream-info.js';
 import type { StreamParts } from '../../../../src/node/jetstream-api/streams.js';
-import { echoEntry, encodeEchoed } from '../../../../src/protocol/wire/index.js';
+import { echoEntry, encodeEchoed, wholeBucket } from '../../../../src/protocol/wire/index.js';
 
-function partsOf(settings: object = {}, managesBuckets = true): StreamParts {
+function partsOf(settings: object = {}, managesBuckets = true, level = newestFeatureLevel): StreamParts {
   const bucket = { id: 2, name: 'b', ttlMs: 0, maxValueBytes: 0, ...settings };
   const client = {
-    map: async () => ({ map: { buckets: [bucket], replication: 1 } }),
-    manage: async () => ({ done: true, epoch: 1, bucket }),
+    map: async () => ({ map: { level, buckets: [bucket], replication: 3 } }),
+    bucketNamed: async () => wholeBucket(bucket as never),
+    manage: async ({ op: _, ...changed }: { op: string }) => ({
+      done: true,
+      epoch: 1,
+      bucket: Object.assign(bucket, changed),
+    }),
   };
   const ordered = { read: async () => ({ versions: [], upTo: 0, head: { revision: 0, versions: 0 } }) };
   const counts = { of: async () => ({ keys: 0, bytes: 0 }) };
@@ -22,8 +29,8 @@ test('a description conflicts only with a sharded bucket that has labels', async
 });
 
 test('an update of a sharded bucket with too many replicas reports the real number', async (t) => {
-  const update = (parts: StreamParts) => configureStream(parts, 'STREAM.UPDATE', 'KV_b', { num_replicas: 3 });
-  t.like(await update(partsOf()), { config: { num_replicas: 1 } });
+  const update = (parts: StreamParts) => configureStream(parts, 'STREAM.UPDATE', 'KV_b', { num_replicas: 5 });
+  t.like(await update(partsOf()), { config: { num_replicas: 3 } });
   t.like(await update(partsOf({ ordered: true })), { error: { err_code: 10069 } });
 });
 
@@ -37,16 +44,23 @@ test('a bucket that clients manage conflicts with every setting that a program c
     ...{ description: 'd', metadata: { a: 'b' }, max_bytes: 1000, max_msg_size: 10 },
     ...{ storage: 'memory', compression: 's2', num_replicas: 3, discard: 'new' },
   };
-  const bucket = {
-    ...{ ordered: true, ringTag: 2, description: 'd', maxBytes: 1000, maxValueBytes: 10 },
-    metadata: { a: 'b', [echoEntry]: encodeEchoed(config) },
+  const configured = async (level?: number) => {
+    const parts = partsOf({ ordered: true, ringTag: 2 }, true, level);
+    await configureStream(parts, 'STREAM.UPDATE', 'KV_b', config);
+    return parts.client.bucketNamed('b');
   };
+  const [bucket, older] = [await configured(), await configured(15)];
+  t.is(older.metadata?.[echoEntry], '[3,"memory","s2",0,0,0,0,0,"new",120000000000]', 'as release 0.3 stores it');
   const sentBack = { ...config, allow_direct: true, metadata: { a: 'b', '_nats.level': '5', '_nats.ver': '2.15.1' } };
   t.is(await errorOf(partsOf(bucket), sentBack), undefined);
   for (const field of Object.keys(config)) {
     t.is(await errorOf(partsOf(bucket), { ...config, [field]: undefined }), 10058, field);
     t.is(await errorOf(partsOf(bucket, false), { ...config, [field]: undefined }), undefined, field);
+    t.is(await errorOf(partsOf(older), { ...config, [field]: undefined }), undefined, `${field} in release 0.3`);
   }
+  const toFile = (settings: object) => configureStream(partsOf(settings), 'STREAM.UPDATE', 'KV_b', {});
+  t.like(await toFile(bucket), { error: { err_code: 10052 } });
+  t.like(await toFile(older), { config: { storage: 'file' } });
 });
 
 test("an administrator's bucket conflicts only with settings that change what it stores", async (t) => {
@@ -57,4 +71,19 @@ test("an administrator's bucket conflicts only with settings that change what it
     ...[{ max_msgs: 5 }, { retention: 'interest' }, { subjects: ['other.>'] }, { discard_new_per_subject: true }],
   ])
     t.is(await errorOf(parts, config), 10058, JSON.stringify(config));
+});
+
+test('the hidden settings of a sharded bucket are no labels, and outlast an update', async (t) => {
+  const echo = encodeEchoed({ storage: 'memory', deny_purge: true, allow_direct: true });
+  const parts = partsOf({ metadata: { [echoEntry]: echo } });
+  t.is(await errorOf(parts, { description: 'd', metadata: { a: 'b' } }), undefined);
+  const config = { storage: 'memory', compression: 's2', num_replicas: 5 };
+  const updated = await configureStream(parts, 'STREAM.UPDATE', 'KV_b', config);
+  t.like(updated, { config: { ...config, num_replicas: 3, deny_purge: true, allow_direct: true } });
+});
+
+test('while the manager may be of release 0.3, the info has the field by which its kvctl knows Ringraft', async (t) => {
+  const fieldAt = async (level: number) =>
+    Reflect.get(await streamInfo(partsOf({}, true, level), 'KV_b', {}), 'served_by');
+  t.deepEqual([await fieldAt(15), await fieldAt(16)], ['ringraft', undefined]);
 });

@@ -61,7 +61,7 @@ async function program(kv: KV): Promise<Readonly<Record<string, unknown>>> {
 
   const options: KvWatchOptions[] = [
     ...([{}, { include: 'history' }, { include: 'updates' }, { ignoreDeletes: true }, { key: 'x.*' }] as const),
-    ...[1, 4, 7, 12, 99].map((resumeFromRevision) => ({ resumeFromRevision })),
+    ...[1, 4, 7, 12].map((resumeFromRevision) => ({ resumeFromRevision })),
     { resumeFromRevision: 3, key: 'x.a' },
   ];
   const watches = [];
@@ -100,6 +100,14 @@ t.test('a program sees the same as with JetStream', async (t) => {
     (times[0] as number) >= beganMs - 2000 && (times[0] as number) <= Date.now(),
     'entries have the time of their write',
   );
+});
+
+t.test('a watch that resumes beyond the newest revision begins with the next, as with nats-server 2.9', async (t) => {
+  const kv = await kvm.create('beyond', { history: 3, ordered: true, timeout });
+  await kv.put('a', '1');
+  const upTo = await watch(kv, { resumeFromRevision: 99 });
+  await kv.put('a', '22');
+  t.same((await upTo(2)).map(brief), ['2 PUT a 2']);
 });
 
 t.test('settings and labels are kept, and a bucket is sharded unless asked', async (t) => {

@@ -43,7 +43,7 @@ for (const [door, manager] of Object.entries(doors)) {
       const name = `${door}-${kind}`;
       await manager.create(name, { ...settings, timeout });
       const expected = { storage: 'file', compression: false, max_bytes: -1, markerTTL: 0, ...settings };
-      const own = await (await kvm.open(name, { timeout })).status();
+      const own = await ((await kvm.open(name, { timeout })) as Bucket).status();
       const other = await (await doors.jetstream.open(name)).status();
       t.same(picked(own, expected), expected, name);
       const { metadata: _, ...withoutMetadata } = expected;

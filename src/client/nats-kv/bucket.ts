@@ -24,7 +24,7 @@ import { removeAll } from './removal.js';
 import { type Answer, type ApiRequest, oneKeyOf, type Requester, textOf } from './requester.js';
 import { keysOf } from './scanning.js';
 import { submit } from './scheduling.js';
-import type { KvEntry, KvStatus, KvWatchEntry, PurgeResponse, QueuedIterator, Bucket as WholeKv } from './types.js';
+import type { FullStatus, KvEntry, KvWatchEntry, PurgeResponse, QueuedIterator, Bucket as WholeKv } from './types.js';
 import { WatchRequests } from './watch-requests.js';
 import { beginWatch, type ReceivedChange, resumeWatch, watched } from './watching.js';
 
@@ -368,7 +368,7 @@ export class Bucket implements WholeKv {
     return found === null ? [] : [{ ...told, ...found }];
   }
 
-  status(): Promise<KvStatus> {
+  status(): Promise<FullStatus> {
     return this.parts.cluster.statusOf(this.parts.name);
   }
 

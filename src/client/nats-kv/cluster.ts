@@ -20,7 +20,7 @@ import {
 import { errorOf, isDenied, isStoreError, refused } from './errors.js';
 import { type Information, type Requester, textOf, usualTimeoutMs } from './requester.js';
 import { type DescribedBucket, statusOf, type Totals } from './status.js';
-import type { KvStatus, NatsMessage } from './types.js';
+import type { FullStatus, NatsMessage } from './types.js';
 import type { Page } from './watch-requests.js';
 
 export type BucketCommand = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
@@ -107,10 +107,10 @@ export class Cluster {
   }
 
   /** The statuses of all buckets except leaderless ones. */
-  async statuses(): Promise<KvStatus[]> {
+  async statuses(): Promise<FullStatus[]> {
     const map = await this.map();
     const buckets = map.buckets.filter(({ isRemoved, merging }) => !isRemoved && merging === undefined);
-    const statuses: KvStatus[] = [];
+    const statuses: FullStatus[] = [];
     // One at a time: a node admits only a few counts at once, and answers BUSY to the rest.
     for (const bucket of buckets)
       statuses.push(statusOf({ bucket, replication: map.replication }, await this.totalsOf(bucket)));
@@ -136,7 +136,7 @@ export class Cluster {
     return { bucket, replication };
   }
 
-  async statusOf(name: string): Promise<KvStatus> {
+  async statusOf(name: string): Promise<FullStatus> {
     const described = await this.describe(name);
     return statusOf(described, await this.totalsOf(described.bucket));
   }

@@ -1,9 +1,9 @@
 /** Describes a bucket in the terms of `@nats-io/kv`, with the settings that the nodes report to JetStream clients. Pure. */
 import { echoedIn, type MapBucket, withoutEcho } from '../../protocol/wire/index.js';
-import type { KvStatus } from './types.js';
+import type { FullStatus } from './types.js';
 
 export type DescribedBucket = { readonly bucket: MapBucket; readonly replication: number };
-export type Totals = Pick<KvStatus, 'values' | 'size'>;
+export type Totals = Pick<FullStatus, 'values' | 'size'>;
 
 const nanosecondsOfMs = 1_000_000;
 
@@ -22,12 +22,12 @@ export function settingsOf({ bucket, replication }: DescribedBucket) {
     maxValueSize: maxValueBytes === 0 ? -1 : maxValueBytes,
     storage: echoed?.storage === 'memory' ? 'memory' : 'file',
     compression: (echoed?.compression ?? 'none') !== 'none',
-  } satisfies Partial<KvStatus>;
+  } satisfies Partial<FullStatus>;
 }
 
 export type Settings = ReturnType<typeof settingsOf>;
 
-export function statusOf(described: DescribedBucket, totals: Totals): KvStatus {
+export function statusOf(described: DescribedBucket, totals: Totals): FullStatus {
   const { name, createdAtMs = 0 } = described.bucket;
   const settings = settingsOf(described);
   return {

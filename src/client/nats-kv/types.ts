@@ -76,7 +76,7 @@ export type KvLimits = {
   republish: { src: string; dest: string };
 };
 
-export type KvStatus = KvLimits & {
+export type FullStatus = KvLimits & {
   bucket: string;
   ordered: boolean;
   metadata: Record<string, string>;
@@ -92,7 +92,7 @@ export type KvStatus = KvLimits & {
   placementCluster: string;
   /** The same facts under the names of a JetStream stream. Durations are in nanoseconds. */
   streamInfo: {
-    config: Pick<KvStatus, 'description' | 'metadata' | 'max_bytes' | 'storage'> & {
+    config: Pick<FullStatus, 'description' | 'metadata' | 'max_bytes' | 'storage'> & {
       name: string;
       subjects: string[];
       max_msgs_per_subject: number;
@@ -106,6 +106,24 @@ export type KvStatus = KvLimits & {
     state: { messages: number; bytes: number };
   };
 };
+
+type AddedField = Exclude<
+  keyof FullStatus,
+  | 'bucket'
+  | 'ordered'
+  | 'description'
+  | 'metadata'
+  | 'values'
+  | 'markerTTL'
+  | 'max_bytes'
+  | 'history'
+  | 'ttl'
+  | 'replicas'
+  | 'maxValueSize'
+>;
+
+/** A bucket reports every field. Some are optional, so that a status which a program builds for release 0.3 still fits. */
+export type KvStatus = Omit<FullStatus, AddedField> & Partial<Pick<FullStatus, AddedField>>;
 
 export type QueuedIterator<T> = {
   [Symbol.asyncIterator](): AsyncIterator<T>;
@@ -157,7 +175,8 @@ export type KV = RoKV & {
 };
 
 /** Every opened bucket also has these members, which `@nats-io/kv` has only in its class `Bucket`. */
-export type Bucket = KV & {
+export type Bucket = Omit<KV, 'status'> & {
+  status(): Promise<FullStatus>;
   /** The bucket's name. */
   readonly bucket: string;
   /** The same as `purge`. */

@@ -131,7 +131,7 @@ export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean
 }
 
 /**
- * Starts a watch of an ordered bucket at a revision. As in JetStream, one beyond the newest means the next. A watch from
+ * Starts a watch of an ordered bucket at a revision. As in nats-server 2.9, one beyond the newest means the next. A watch from
  * before a restore starts over, because the restored values have older revisions.
  */
 export async function resumeWatch(requests: WatchRequests, revision: number): Promise<WatchStart> {

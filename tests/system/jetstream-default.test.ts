@@ -97,8 +97,13 @@ t.test('the settings are kept, reported, enforced and updated', async (t) => {
   );
 
   t.equal((await cluster.kvctl(['bucket', 'config', 'staff', '--description', 'none', '--metadata', '{}'])).code, 0);
-  const { description, metadata } = (await manager.streams.info('KV_staff')).config;
-  t.same([description, metadata], ['none', { '_nats.level': '1', '_nats.req.level': '1' }]);
+  const { config: cleared } = await manager.streams.info('KV_staff');
+  const names = Object.keys(cleared.metadata ?? {}).filter((name) => !name.startsWith('_nats.'));
+  t.same([cleared.description, names], ['none', []]);
+  await t.resolves(
+    manager.streams.update('KV_staff', cleared),
+    'the client accepts the configuration that it was sent',
+  );
 });
 
 t.test('what a bucket cannot be is refused by name, and creates nothing', async (t) => {

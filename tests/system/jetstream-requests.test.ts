@@ -72,8 +72,12 @@ for (const [server, { connection, ask, put, create, consume, last, get }] of Obj
     for (const key of ['a.1', 'a.2', 'b.1', 'a.1', 'c', 'a.2']) await put(`b.${key}`, 'v');
     const { cluster: _, ...info } = await ask('STREAM.INFO.KV_b');
     t.equal(fieldsOf(info), 'config created limit offset state total ts type');
-    t.has(info.config, { compression: 'none', duplicate_window: 120e9, metadata: { '_nats.req.level': '1' } });
-    t.strictSame(info.config.consumer_limits, {});
+    const { compression, consumer_limits, metadata, duplicate_window } = info.config;
+    const isOld = connection.info?.version.startsWith('2.9.');
+    t.strictSame(
+      [duplicate_window, compression, consumer_limits, metadata?.['_nats.req.level']],
+      isOld ? [120e9, undefined, undefined, undefined] : [120e9, 'none', {}, '1'],
+    );
     t.equal(fieldsOf(await ask('STREAM.INFO.KV_missing')), 'error limit offset total type');
     t.equal((await ask('STREAM.CREATE.KV_b', info.config)).error, undefined, 'its own configuration is no other');
     t.has(await create('b', { storage: 'memory' }), { error: { code: 400, err_code: 10058 } });

@@ -27,7 +27,7 @@ export function streamOfferIn(headers: BusMessage['headers']): StreamOffer | und
   if (text === undefined || text === streamProbe) return text;
   const creditBytes = streamCreditIn(headers);
   if (creditBytes !== undefined) return creditBytes;
-  throw badRequest(`header ${streamHeader} must be a number of bytes or "${streamProbe}", not ${quoted(text)}`);
+  throw badRequest(`header ${streamHeader} must be a number of bytes, not ${quoted(text)}`);
 }
 
 export type WatchStreamParts = {

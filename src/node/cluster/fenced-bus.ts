@@ -158,6 +158,10 @@ export class FencedBus implements Bus {
     return this.bus.streamDomain;
   }
 
+  get hasOldServer(): boolean {
+    return this.bus.hasOldServer === true;
+  }
+
   get hasSingleServer(): boolean {
     return this.bus.hasSingleServer !== false;
   }

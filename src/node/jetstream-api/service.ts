@@ -108,7 +108,17 @@ export class JetStreamService implements JetStreamApi {
     const { clock, watches } = delivery;
     const counts = new ShardedCounts(client, clock);
     const routeFor = (domain: string | undefined): Route =>
-      this.routeOf({ client, domain, consumers, order, managesBuckets, counts, clock, ordered: watches.ordered });
+      this.routeOf({
+        client,
+        domain,
+        consumers,
+        order,
+        managesBuckets,
+        counts,
+        clock,
+        servers: bus,
+        ordered: watches.ordered,
+      });
     const [inDomain, withoutDomain] = [routeFor(domain), routeFor(undefined)];
     const { reception = fixedReception(bus), node } = options;
     const subjects = new WriteSubjects();

@@ -24,14 +24,16 @@ import {
   unknownTime,
 } from './streams.js';
 
-function configOf(bucket: MapBucket, { replication }: ClusterMap) {
+/** Through an older server than 2.10, nats.js refuses to send back a configuration that has the fields of that version. */
+function configOf(bucket: MapBucket, { replication }: ClusterMap, hasOldServer = false) {
   const { name, ttlMs, maxValueBytes, maxBytes = -1, history = 1, description, ordered, markerTtlMs } = bucket;
   const echoed = echoedIn(bucket);
+  const labels = withoutEcho(bucket.metadata);
   const hasTtls = (echoed?.allow_msg_ttl ?? true) || markerTtlMs !== undefined;
   return {
     name: streamOf(name),
     description,
-    metadata: withLevels(withoutEcho(bucket.metadata), Number(hasTtls)),
+    metadata: hasOldServer ? labels : withLevels(labels, Number(hasTtls)),
     subjects: [subjectOf(name, '>')],
     retention: 'limits',
     max_consumers: -1,
@@ -44,8 +46,7 @@ function configOf(bucket: MapBucket, { replication }: ClusterMap) {
     storage: 'file',
     num_replicas: replication,
     duplicate_window: usualDuplicateWindow(ttlMs * nanosecondsOfMs),
-    compression: 'none',
-    consumer_limits: {},
+    ...(!hasOldServer && { compression: 'none', consumer_limits: {} }),
     allow_direct: true,
     mirror_direct: false,
     sealed: false,
@@ -103,7 +104,7 @@ async function shardedStateOf({ counts }: StreamParts, bucket: MapBucket, map: C
 
 /** `isNew`: the bucket was just created, so it is empty. */
 export const infoOf = async (bucket: MapBucket, map: ClusterMap, parts: StreamParts, isNew = false) => ({
-  config: configOf(bucket, map),
+  config: configOf(bucket, map, parts.servers?.hasOldServer),
   created: timeOf(bucket.createdAtMs),
   state: isNew ? emptyState : await (isOrdered(bucket) ? stateOf(parts, bucket) : shardedStateOf(parts, bucket, map)),
   ts: timeOf(parts.clock.wallMs()),

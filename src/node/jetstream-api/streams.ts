@@ -2,6 +2,7 @@
 
 import type { Clock } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { OrderedReads } from '../watch/index.js';
 import { type Refusal, unserved } from './errors.js';
@@ -54,6 +55,7 @@ export type StreamParts = {
   readonly ordered: Pick<OrderedReads, 'read'>;
   readonly counts: Pick<ShardedCounts, 'of'>;
   readonly clock: Clock;
+  readonly servers?: Pick<Bus, 'hasOldServer'>;
   /** Whether requests may create, change and remove buckets. */
   readonly managesBuckets: boolean;
 };

@@ -92,6 +92,10 @@ export class NatsBus implements Bus {
     return connections.map(({ info }) => info?.domain).find((domain) => domain !== undefined);
   }
 
+  get hasOldServer(): boolean {
+    return [...this.lanes.values()].some(({ connection }) => /^2\.\d\./.test(connection?.info?.version ?? ''));
+  }
+
   get hasSingleServer(): boolean {
     return [...this.lanes.values()].every(({ connection }) => {
       const { info } = connection ?? {};

@@ -76,7 +76,7 @@ for (const [server, { connection, ask, put, create, consume, last, get }] of Obj
     const isOld = connection.info?.version.startsWith('2.9.');
     t.strictSame(
       [duplicate_window, compression, consumer_limits, metadata?.['_nats.req.level']],
-      isOld ? [120e9, undefined, undefined, undefined] : [120e9, 'none', {}, '1'],
+      isOld ? [120e9, 'none', undefined, undefined] : [120e9, 'none', {}, '1'],
     );
     t.equal(fieldsOf(await ask('STREAM.INFO.KV_missing')), 'error limit offset total type');
     t.equal((await ask('STREAM.CREATE.KV_b', info.config)).error, undefined, 'its own configuration is no other');

@@ -69,7 +69,7 @@ t.test('settings, versions, times and revisions are those of the source, and pro
   const { max_age, max_bytes, max_msg_size, max_msgs_per_subject, num_replicas, allow_direct } = original.config;
   t.has(own.config, { max_age, max_bytes, max_msg_size, max_msgs_per_subject, num_replicas, allow_direct });
   const { '_nats.level': _level, '_nats.req.level': _required, ...metadata } = own.config.metadata ?? {};
-  t.same([own.config.description, metadata], [labels.description, labels.metadata]);
+  t.same([own.config.description, metadata], [labels.description, labels.metadata ?? {}]);
   const { versions } = await calls.versions(await client.bucketNamed('Orders'), read - 1, 1);
   t.equal(versions[0]?.expiresAtMs, Number((await source.get('binary'))?.created) + settings.ttl);
 

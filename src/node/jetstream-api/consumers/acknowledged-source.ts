@@ -4,13 +4,14 @@
  *
  * Invariants:
  * 1. A delivered entry is returned again after the wait, until it is acknowledged or has had all its deliveries.
- * 2. At most `maxPending` entries are unacknowledged, and they are charged to the budget.
+ * 2. At most `maxPending` entries are unacknowledged. They are charged to the budget, and exceed their share of it by at
+ *    most one entry.
  */
 import { type Clock, emptyBytes, messageTtlOf, RingraftError } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import type { Source } from './base-source.js';
 import type { Budget } from './budget.js';
-import { bytesOf, type Entry, sizeOf } from './entries.js';
+import { bytesOf, type Entry } from './entries.js';
 import { type AckSettings, msOf } from './settings.js';
 
 export type AcknowledgedParts = {
@@ -31,6 +32,8 @@ type Unacknowledged = {
 
 /** An acknowledgement of an older delivery than these has no effect. */
 const maxKnownDeliveries = 16;
+/** One client that acknowledges nothing must not stop the deliveries to all others. */
+const maxShareOfBudget = 1 / 4;
 /** A timer cannot wait arbitrarily long. */
 const maxTimerMs = 3_600_000;
 
@@ -49,6 +52,9 @@ export class AcknowledgedSource implements Source {
   /** The source's next page, which may take a long poll. */
   private fetching: { readonly page: Promise<readonly Entry[] | undefined>; isDone: boolean } | undefined;
   private subscription: BusSubscription | undefined;
+  private unacknowledgedBytes = 0;
+  /** Since when no new entry can be delivered without an acknowledgement. Undefined while one can. */
+  blockedMs: number | undefined;
   private wake = (): void => {};
   private isClosed = false;
 
@@ -96,8 +102,9 @@ export class AcknowledgedSource implements Source {
     while (!this.isClosed) {
       const due = this.takeDue();
       if (due.length > 0) return due;
-      const free = this.settings.maxPending - this.unacknowledged.size;
-      if (free > 0 && this.queue.length > 0) return this.takeNew(free);
+      const hasSpace = this.hasSpaceAfter(0, 0);
+      this.blockedMs = hasSpace ? undefined : (this.blockedMs ?? this.parts.clock.nowMs());
+      if (hasSpace && this.queue.length > 0) return this.takeNew();
       if (this.fetching?.isDone) {
         const { page } = this.fetching;
         this.fetching = undefined;
@@ -106,10 +113,18 @@ export class AcknowledgedSource implements Source {
         this.queue = entries;
         continue;
       }
-      if (free > 0) this.fetching ??= this.fetch();
+      if (hasSpace) this.fetching ??= this.fetch();
       await this.untilChanged();
     }
     return [];
+  }
+
+  /** Whether a further entry may follow this many new ones. */
+  private hasSpaceAfter(count: number, bytes: number): boolean {
+    return (
+      this.unacknowledged.size + count < this.settings.maxPending &&
+      this.unacknowledgedBytes + bytes < this.parts.budget.maxBytes * maxShareOfBudget
+    );
   }
 
   private fetch(): NonNullable<AcknowledgedSource['fetching']> {
@@ -146,18 +161,23 @@ export class AcknowledgedSource implements Source {
   }
 
   /** Throws BUSY, and then takes nothing. */
-  private takeNew(count: number): readonly Entry[] {
+  private takeNew(): readonly Entry[] {
     const { budget } = this.parts;
-    // A value is copied, because it may be a view of a much larger message.
-    const entries = this.queue
-      .slice(0, count)
-      .map((entry) => ({ ...entry, value: entry.value && Buffer.from(entry.value) }));
-    budget.charge(sizeOf(entries));
+    const entries: Entry[] = [];
+    let bytes = 0;
+    for (const entry of this.queue) {
+      if (!this.hasSpaceAfter(entries.length, bytes)) break;
+      // A value is copied, because it may be a view of a much larger message.
+      entries.push({ ...entry, value: entry.value && Buffer.from(entry.value) });
+      bytes += bytesOf(entry);
+    }
+    budget.charge(bytes);
     // The budget may have ended this very consumer to make space.
     if (this.isClosed) {
-      budget.release(sizeOf(entries));
+      budget.release(bytes);
       return [];
     }
+    this.unacknowledgedBytes += bytes;
     this.queue = this.queue.slice(entries.length);
     for (const entry of entries) this.unacknowledged.set(entry, { deliveries: 0, sequences: [], dueMs: Infinity });
     return entries;
@@ -208,6 +228,7 @@ export class AcknowledgedSource implements Source {
   private forget(entry: Entry): void {
     for (const sequence of this.unacknowledged.get(entry)?.sequences ?? []) this.bySequence.delete(sequence);
     this.unacknowledged.delete(entry);
+    this.unacknowledgedBytes -= bytesOf(entry);
     this.parts.budget.release(bytesOf(entry));
   }
 

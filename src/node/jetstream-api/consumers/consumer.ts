@@ -4,7 +4,7 @@
  * Invariants:
  * 1. Messages have consecutive consumer sequences, by which a client detects a loss.
  * 2. A consumer holds one page, and at most one window of its messages is unread by the server.
- * 3. If messages may have been lost, the consumer ends, and makes the client create a new one.
+ * 3. If messages may have been lost and no redelivery covers them, the consumer ends, and tells the client.
  */
 import {
   type Clock,
@@ -123,7 +123,7 @@ export abstract class Consumer {
     };
   }
 
-  protected get acks(): AcknowledgedSource | undefined {
+  get acks(): AcknowledgedSource | undefined {
     return this.source instanceof AcknowledgedSource ? this.source : undefined;
   }
 

@@ -101,8 +101,8 @@ export class Consumers {
       pageBudget: new Budget(parts.maxBytes, () => this.endOldest('isStuck')),
       knownKeys: { members: new Set(), freeBytes: parts.maxBytes / 4 },
     };
-    this.configBudget = new Budget(parts.maxBytes, () => this.endOldest('isIdle'));
-    this.ackBudget = new Budget(parts.maxBytes, () => this.endOldest('isIdle'));
+    this.configBudget = new Budget(parts.maxBytes, () => this.endOldest('isIdle', (held) => held.chargedBytes > 0));
+    this.ackBudget = new Budget(parts.maxBytes, () => this.endOldest('isIdle', (held) => !!held.consumer.acks));
     this.inbox = new Inbox(parts.bus, parts.clock);
     this.namesSubscription =
       parts.nodeId && serveNames(parts.bus, parts.cluster, parts.nodeId, (bucket) => this.namesIn(bucket));
@@ -130,10 +130,12 @@ export class Consumers {
   }
 
   /** Returns false if there is no such consumer. */
-  private endOldest(kind: 'isIdle' | 'isStuck'): boolean {
-    for (const { consumer } of this.held.values()) {
-      if (!consumer[kind]) continue;
-      consumer.end('deleted');
+  private endOldest(kind: 'isIdle' | 'isStuck', makesSpace = (_: Held): boolean => true): boolean {
+    for (const held of this.held.values()) {
+      const { consumer } = held;
+      if (!consumer[kind] || !makesSpace(held)) continue;
+      // A client that acknowledges may have no heartbeats to miss.
+      consumer.end(consumer.acks === undefined ? 'deleted' : 'lost');
       return true;
     }
     return false;

@@ -56,7 +56,8 @@ export class PushConsumer extends Consumer {
   }
 
   protected get isStalled(): boolean {
-    return this.stalledMs !== undefined && this.parts.clock.nowMs() - this.stalledMs >= graceMs;
+    const sinceMs = this.stalledMs ?? this.acks?.blockedMs;
+    return sinceMs !== undefined && this.parts.clock.nowMs() - sinceMs >= graceMs;
   }
 
   protected get ownInfo(): object {
@@ -91,7 +92,7 @@ export class PushConsumer extends Consumer {
     this.hasSubscriber = hasSubscriber;
     if (!hasSubscriber) this.expireLater();
     // One of the two connections was interrupted, and the last messages may be lost.
-    else if (this.sequence > 0) this.end('lost');
+    else if (this.sequence > 0 && this.acks === undefined) this.end('lost');
     else {
       this.lastSentMs = this.parts.clock.nowMs();
       this.beatLater();
@@ -188,9 +189,11 @@ export class PushConsumer extends Consumer {
   }
 
   protected finish(ending: Ending): void {
-    if (ending === 'bucketRemoved') this.send(consumerDeleted);
+    // A client that acknowledges replaces no consumer by itself, and would take a repeated message for a redelivery.
+    const canRestart = this.acks === undefined;
+    if (ending === 'bucketRemoved' || (ending === 'lost' && !canRestart)) this.send(consumerDeleted);
     // Clients that ignore that status learn of the removal when they fail to create their next consumer.
-    if (ending !== 'deleted') this.askForRestart();
+    if (ending !== 'deleted' && canRestart) this.askForRestart();
     this.timer?.cancel();
     this.probe?.stop();
     this.stopListening();

@@ -51,12 +51,21 @@ test('an acknowledgement may be cumulative, late, or ask for a delay', async (t)
 });
 
 test('unacknowledged entries share a budget', async (t) => {
-  const budget = new Budget(5000, () => false);
+  const budget = new Budget(40_000, () => false);
+  budget.charge(35_000);
   const [first, second] = [start({}, budget), start({}, budget)];
   await first.deliver();
   await t.throwsAsync(second.deliver(), { code: 'BUSY' });
   first.source.close();
   t.is(await second.deliver(), '1,2,3 at 0');
+});
+
+test('one consumer that acknowledges nothing leaves most of the budget to others', async (t) => {
+  const { source, deliver, answer } = start({ max_ack_pending: -1 }, new Budget(8000, () => false));
+  await source.open();
+  t.deepEqual([await deliver(), await deliver()], ['1,2 at 0', '1,2 at 30']);
+  answer(1, '+ACK');
+  t.is(await deliver(), '3 at 30');
 });
 
 test('a node that may not receive acknowledgements refuses the consumer', async (t) => {

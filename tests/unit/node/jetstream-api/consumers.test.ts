@@ -3,6 +3,7 @@ import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { Consumers } from '../../../../src/node/jetstream-api/consumers/consumers.js';
 import { noConsumer } from '../../../../src/node/jetstream-api/errors.js';
+import type { PublishOptions } from '../../../../src/protocol/transport/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -11,6 +12,8 @@ function start(changes: number, maxBytes: number) {
   const clock = new VirtualClock();
   const heard = new Map<string, number>();
   const live = new Set<string>();
+  const away = new Set(['to.idle']);
+  const statuses: string[] = [];
   const value = Buffer.alloc(200_000);
   const entries = Array.from({ length: changes }, (_, at) => ({
     op: 'put',
@@ -19,12 +22,22 @@ function start(changes: number, maxBytes: number) {
     value,
     valueBytes: value.length,
   }));
+  const leaf = {
+    reaches: (subject: string) => !away.has(subject),
+    publish: (subject: string, payload: Buffer, { status }: PublishOptions) => {
+      if (status !== undefined) statuses.push(status.description);
+      return heard.set(subject, (heard.get(subject) ?? 0) + Math.sign(payload.length));
+    },
+    flush: async () => {},
+    onChange: (_subject: string | undefined): void => {},
+  };
   const consumers = new Consumers({
     ...{ clock, logger: silentLogger, cluster: 'test', mayAnswer: () => true, maxBytes },
     bus: {
       newInbox: () => 'inbox',
       onError: () => () => {},
       publish: () => {},
+      flush: async () => {},
       subscribe: (_: string, subject: string) => {
         const name = subject.split('.').at(-1) as string;
         live.add(name);
@@ -38,12 +51,7 @@ function start(changes: number, maxBytes: number) {
           ? Promise.resolve({ entries: since ? entries : [], since: since ? 'all' : 'listed', isCaughtUp: true })
           : new Promise(() => {}),
     },
-    leaf: {
-      reaches: (subject: string) => subject !== 'to.idle',
-      publish: (subject: string, payload: Buffer) =>
-        heard.set(subject, (heard.get(subject) ?? 0) + Math.sign(payload.length)),
-      flush: async () => {},
-    },
+    leaf,
   } as never);
   const create = (name: string, more: object = {}) => {
     const config = {
@@ -56,7 +64,7 @@ function start(changes: number, maxBytes: number) {
     };
     return consumers.create(`KV_b.${name}`, config, '$JS.API.', '_INBOX.a');
   };
-  return { clock, heard, live, create, consumers };
+  return { clock, heard, live, create, consumers, leaf, away, statuses };
 }
 
 test('a node has 4,096 consumers, and ends one without a subscriber before it refuses', async (t) => {
@@ -88,6 +96,42 @@ test('a stalled consumer gives way to one that needs room for its page', async (
   t.deepEqual([heard.get('to.first'), heard.get('to.second'), live.has('first')], [4, undefined, true]);
   await clock.advance(2000);
   t.deepEqual([heard.get('to.second'), live.has('first')], [4, false]);
+});
+
+const acknowledged = { ack_policy: 'explicit', ack_wait: 30e9, flow_control: false, idle_heartbeat: 0 };
+
+test('a full budget ends no consumer that has no part in it', async (t) => {
+  const { clock, live, create } = start(0, 500_000);
+  const large = { filter_subjects: Array.from({ length: 1000 }, (_, at) => `$KV.b.device.${at}.state`) };
+  await create('idle');
+  for (const name of ['first', 'second']) await create(name, large);
+  await clock.advance(2000);
+  await t.throwsAsync(create('third', large), { code: 'BUSY' });
+  t.true(live.has('idle'));
+});
+
+test('a consumer that awaits acknowledgements gives way to one that needs space for its page', async (t) => {
+  const { clock, heard, create, statuses } = start(6, 1_500_000);
+  await create('first', { ...acknowledged, max_ack_pending: 1 });
+  await clock.advance(100);
+  await create('second');
+  await clock.advance(3000);
+  t.deepEqual([heard.get('to.first'), heard.get('to.second')], [1, 4]);
+  t.true(statuses.includes('Consumer Deleted'));
+});
+
+test('a consumer with acknowledgements outlasts a reconnect, and tells its client when its node stops', async (t) => {
+  const { clock, heard, create, consumers, leaf, away, statuses } = start(1, 1_500_000);
+  await create('c', acknowledged);
+  await clock.advance(100);
+  away.add('to.c');
+  leaf.onChange('to.c');
+  away.delete('to.c');
+  leaf.onChange('to.c');
+  await clock.advance(31_000);
+  t.is(heard.get('to.c'), 2);
+  await consumers.stop();
+  t.deepEqual([heard.get('to.c'), statuses], [2, ['Consumer Deleted']]);
 });
 
 test('a consumer that ends while INFO is relayed to it is not found, and one on a frozen node times out', async (t) => {

@@ -79,7 +79,8 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
     let page = await read();
     if (page.isDiverged || this.settings.start === 'nothing') return page;
     const { after } = this.query;
-    if (after > 0 && page.head.vanishedAfter - after >= minLeap) {
+    // Overwritten revisions and a purge can look like a leap, so it counts only in a bucket that has replaced another.
+    if (this.bucket.replaces !== undefined && after > 0 && page.head.vanishedAfter - after >= minLeap) {
       // A client whose last revision begins a leap may have writes that were lost, so it gets every key again.
       const next = await read({ ...retainedVersions, after: after - 1, withoutValues: true, maxCount: 1 }, everyKey);
       if ((next.versions[0]?.revision ?? next.upTo) - after >= minLeap) {

@@ -68,7 +68,7 @@ function versionEventOf(found: KeyVersion, withoutValue: boolean): WatchEvent {
 export class OrderedRequest {
   private readonly listing: VersionQuery;
   private position: VersionQuery;
-  /** The watcher knows no key from before `position.retainedUpTo` that it was not sent in this listing. */
+  /** Without `versions`, the watcher then knows no key from before `position.retainedUpTo` that this listing has not sent. */
   private isListing = true;
   /** The shard's revision up to which the watcher knows of removals without a marker. Undefined if it gave a plain number. */
   private seenShardRevision: number | undefined;
@@ -89,7 +89,7 @@ export class OrderedRequest {
     const revision = revisionIn(since);
     if (revision !== undefined) {
       this.position = { ...(versions ? listing : { ...retainedVersions, retainedUpTo: 0 }), after: revision };
-      this.isListing = false;
+      this.isListing = versions !== undefined;
       return;
     }
     const given = foreign !== undefined && hasIdentity(since) ? undefined : decodePlace(since);

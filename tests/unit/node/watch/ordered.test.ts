@@ -73,7 +73,7 @@ function nodeOf(t: ExecutionContext) {
     },
     answerPoll: (page: VersionPage) => answerPoll({ versions: page }),
     /** One request of a native watcher. */
-    async watch(since: string | undefined, isFresh = false) {
+    async watch(since: string | undefined, isFresh = false, versions?: 'all') {
       const keys: string[] = [];
       const events = {
         add: ({ key }: WatchEvent) => keys.push(key.toString()) > 0,
@@ -81,7 +81,7 @@ function nodeOf(t: ExecutionContext) {
           return keys.length;
         },
       };
-      const query = { bucket, selection, since, events, timeoutMs: hourMs, isFresh };
+      const query = { bucket, selection, since, events, timeoutMs: hourMs, isFresh, versions };
       return { ...(await new OrderedRequest({ clock, reads, selectionNumber: 1 }, query as never).answer()), keys };
     },
   };
@@ -122,16 +122,33 @@ test('a new watcher has every key when it is caught up, even if the feed lags', 
   t.deepEqual((await node.watch(second.since)).keys, ['later'], 'changes come from the feed');
 });
 
-test('the listing of a consumer has every key, even if the feed lags', async (t) => {
-  const { reads } = await nodeWithLaggingFeed(t);
-  const config = { ack_policy: 'none', deliver_policy: 'last_per_subject' };
+test('a watcher of all versions from a revision has every key when it is caught up, even if the feed lags', async (t) => {
+  const node = await nodeWithLaggingFeed(t);
+  const { since } = await node.watch('0', false, 'all');
+  t.like(await node.watch(since, false, 'all'), { keys: ['b', 'z'], isCaughtUp: true });
+});
+
+async function keysListed(reads: OrderedReads, config: object): Promise<readonly string[]> {
   const settings = settingsOf('b', { name: undefined, filter: undefined, replyTo: '_INBOX.b' }, config, 'name');
   const parts = { clock, watches: { ordered: reads }, pageBudget: new Budget(2 ** 30, () => false) };
   const source = new OrderedSource(parts as never, bucket, settings as never);
   await source.open();
   const keys = [];
   while (source.pending > 0) keys.push(...((await source.next()) ?? []).map(({ key }) => key));
-  t.deepEqual(keys, ['a', 'b', 'z']);
+  return keys;
+}
+
+test('the listing of a consumer has every key, even if the feed lags', async (t) => {
+  const { reads } = await nodeWithLaggingFeed(t);
+  t.deepEqual(await keysListed(reads, { deliver_policy: 'last_per_subject' }), ['a', 'b', 'z']);
+});
+
+test('a consumer does not take a long run of overwritten revisions for a restore', async (t) => {
+  const { reads, script } = nodeOf(t);
+  // Another key was purged after the last write of the hot one.
+  const end = { upTo: 900_000, head: { vanishedAt: 900_001, vanishedAfter: 900_000 } };
+  script.push(pageOf({ hot: 900_000 }, end), pageOf({ hot: 900_000 }, end), pageOf({ cold: 1, hot: 900_000 }, end));
+  t.deepEqual(await keysListed(reads, { deliver_policy: 'by_start_sequence', opt_start_seq: 50 }), ['hot']);
 });
 
 test('a watcher is reset if a dropped marker has left the memory of the leader before its turn', async (t) => {

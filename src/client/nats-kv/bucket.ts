@@ -19,7 +19,7 @@ import { Iteration } from './iteration.js';
 import { keyFilter, NoopKvCodecs, validateKey } from './keys.js';
 import { type KeyRequest, KvCall } from './kv-call.js';
 import { checked, KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf } from './options.js';
-import { orderedHistory, removedKeys } from './ordered-listing.js';
+import { orderedHistory, removedKeys, withValues } from './ordered-listing.js';
 import { removeAll } from './removal.js';
 import { type Answer, type ApiRequest, oneKeyOf, type Requester, textOf } from './requester.js';
 import { keysOf } from './scanning.js';
@@ -284,9 +284,9 @@ export class Bucket implements WholeKv {
     const entry = this.entriesFor(options.headers_only);
     if (await this.isStillOrdered(filter)) {
       const requests = this.watchRequests(filter, 'all');
-      const storedOf = (told: ReceivedChange): Promise<readonly Stored[]> => this.whole(told, false);
+      const read = (rawKey: string, revision?: number): Promise<Stored | null> => this.read(rawKey, revision);
       return new Iteration(async function* (signal) {
-        for await (const told of orderedHistory(requests, filter, signal)) yield* (await storedOf(told)).map(entry);
+        for await (const stored of withValues(orderedHistory(requests, filter, signal), read)) yield entry(stored);
       });
     }
     // A scan does not list deleted keys, so their history is found only by the exact key.

@@ -2,6 +2,7 @@
 import { resultUnlessAborted } from '../../base/index.js';
 import type { KeyFilter } from '../../protocol/wire/index.js';
 import { isRetained } from './changes.js';
+import type { Stored } from './entries.js';
 import { errorOf } from './errors.js';
 import type { Page, WatchRequests } from './watch-requests.js';
 import { matchingIn, openingPage, type ReceivedChange, receivedOf } from './watching.js';
@@ -46,6 +47,36 @@ export async function* orderedHistory(
     held = next.map(receivedOf);
   }
   yield* release(0);
+}
+
+/**
+ * Adds the values that were too large for their pages. A write may have displaced such a version since. If the listing has
+ * no later one of that key, its newest version comes at the end.
+ */
+export async function* withValues(
+  history: AsyncIterable<ReceivedChange>,
+  read: (rawKey: string, revision?: number) => Promise<Stored | null>,
+): AsyncGenerator<Stored> {
+  const displaced = new Set<string>();
+  // An entry is held until the next one is known, since `delta` is 0 only if nothing follows.
+  let held: Stored | undefined;
+  for await (const { bytes, ...told } of history) {
+    const found = bytes === undefined ? await read(told.rawKey, told.revision) : { bytes };
+    if (found === null) {
+      displaced.add(told.rawKey);
+      continue;
+    }
+    displaced.delete(told.rawKey);
+    if (held !== undefined) yield held;
+    held = { ...told, ...found };
+  }
+  const rest = held === undefined ? [] : [held];
+  for (const rawKey of displaced) {
+    const newest = await read(rawKey);
+    if (newest !== null) rest.push(newest);
+  }
+  rest.sort((one, other) => one.revision - other.revision);
+  yield* rest.map((stored, at) => ({ ...stored, delta: rest.length - 1 - at }));
 }
 
 /** For each removed key, the revision below which its versions are dropped: with the marker once that has this age. */

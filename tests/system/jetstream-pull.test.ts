@@ -226,6 +226,20 @@ t.test('a consumer that is created again replaces the first, on whichever node',
   }
 });
 
+/**
+ * `consume` of nats 2 begins a further reset while one waits for a killed node. The first then ends last, with its old start
+ * sequence, and the client repeats messages. It does so with JetStream too.
+ */
+function withoutOverlappingResets(consumer: Consumer): Consumer {
+  const reset = Reflect.get(consumer, 'reset') as (...given: unknown[]) => Promise<void>;
+  let running: Promise<void> | undefined;
+  const resetOnce = (...given: unknown[]): Promise<void> =>
+    (running ??= reset.apply(consumer, given).finally(() => {
+      running = undefined;
+    }));
+  return Object.assign(consumer, { reset: resetOnce });
+}
+
 t.test('ordered consumers miss nothing while nodes and the nats-server go', async (t) => {
   const briefly = { expires: 1000 };
   const readers: { readonly title: string; readonly bucket: string; readonly values: string[] }[] = [];
@@ -240,7 +254,8 @@ t.test('ordered consumers miss nothing while nodes and the nats-server go', asyn
       // A client waits for its whole timeout if a killed node had its request.
       const openReader = (filter: string) =>
         until('the consumer is open', () => open(bucket, filter, { timeout: 5000 }));
-      const messages = await (await openReader('step.*')).consume({
+      const consuming = await openReader('step.*');
+      const messages = await (client === 'nats 2' ? withoutOverlappingResets(consuming) : consuming).consume({
         ...briefly,
         callback: (message) => void consumed.push(message.string()),
       });

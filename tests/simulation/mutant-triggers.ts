@@ -156,6 +156,7 @@ export const triggers: Readonly<Record<SeededMutantName, Trigger>> = {
   'burst-reordered': store('jetstream', ['write-order'], 'loss,transfer'),
   'expected-sequence-ignored': store('jetstream', ['write']),
   'count-too-low': store('jetstream,ordered,history', ['consumer']),
+  'listing-unpinned': { ...store('jetstream,ordered', ['consumer']), tries: (seed) => seed % 2 === 0 },
   'consumer-resumes-late': store('jetstream,ordered,history', ['consumer']),
   'consumer-omits-removals': store('jetstream', ['consumer']),
   'batch-results-in-call-order': store('batching', ['read', 'write']),

@@ -39,6 +39,15 @@ function countTooLow(): void {
   };
 }
 
+/** Each page of an ordered bucket's listing is read from the current state. */
+function listingUnpinned(): void {
+  const { open } = OrderedSource.prototype;
+  OrderedSource.prototype.open = function (this: OrderedSource) {
+    Object.assign(this, { parts: { ...this['parts'], level: () => 0 } });
+    return open.call(this);
+  };
+}
+
 /** A consumer of a sharded bucket delivers only the puts among the changes. */
 function consumerOmitsRemovals(): void {
   const unseen = EntrySource.prototype['unseen'];
@@ -102,6 +111,7 @@ export const apiMutants = {
   'burst-reordered': burstReordered,
   'expected-sequence-ignored': expectedSequenceIgnored,
   'count-too-low': countTooLow,
+  'listing-unpinned': listingUnpinned,
   'consumer-resumes-late': consumerResumesLate,
   'consumer-omits-removals': consumerOmitsRemovals,
   'batch-results-in-call-order': batchResultsInCallOrder,

@@ -7,7 +7,7 @@
  * 3. An acknowledged delete or purge has removed the key, and a purge of the stream the versions that it covers.
  * 4. After the faults, its watch catches up.
  */
-import { isRingraftError } from '../../../src/base/index.js';
+import { isRingraftError, supports } from '../../../src/base/index.js';
 import { Mark } from '../../../src/protocol/wire/index.js';
 import type { AtRest } from './at-rest.js';
 import { JetStreamClient, type KvEntry } from './jetstream-client.js';
@@ -55,6 +55,10 @@ export class JetStreamLoad {
     // A mirror refuses a purge, and the request would excuse a wrong trim by its follower.
     if (run.hasTrims && settings?.ordered === true && settings.mirror === undefined) kinds.push(this.purgeStream);
     await program.pick(kinds).call(this, this.newCall(bucket));
+  }
+
+  listKeys(bucket: string): Promise<void> {
+    return this.keys(this.newCall(bucket), everyKey);
   }
 
   private newCall(bucket: string): Call {
@@ -140,8 +144,11 @@ export class JetStreamLoad {
 
   /** A listing ends when nothing is pending. Some clients stop after the announced count, and must have every key by then. */
   private async list(view: JetStreamView): Promise<void> {
+    const { site, fromMs, era } = view.call;
+    const mayLackPin = (): boolean =>
+      era?.bucket.ordered === true && (!supports(this.run.firstLevel, 'pinnedListings') || site.pinLostMs >= fromMs);
     await this.consume(view, ({ pending, delivered, announced }) => {
-      if (delivered === announced) view.judgeKeys();
+      if (delivered === announced && !mayLackPin()) view.judgeKeys();
       return pending > 0;
     });
     view.judgeListing();

@@ -5,7 +5,8 @@
  * 2. An ordered bucket's entries come in the order of their revisions, and leave out no version that it retains, also
  *    when a watch resumes. In a sharded bucket, the puts of one key never go back in time.
  * 3. When nothing is pending, each key is shown as it was at some time since the request.
- * 4. The announced number of entries names every key that has had a value throughout.
+ * 4. The announced number of entries names every key that has had a value throughout. In an ordered bucket they are
+ *    those of one moment, so `keys` names no key twice.
  */
 import { KeyChange, Mark } from '../../../src/protocol/wire/index.js';
 import type { KvEntry } from './jetstream-client.js';
@@ -43,6 +44,7 @@ export class JetStreamView {
   private readonly copy = new Map<string, string>();
   private readonly putRevisions = new Map<string, number>();
   private readonly revisions = new Set<number>();
+  private readonly keys = new Set<string>();
   private last = 0;
   /** Up to this revision, only the newest version of a key is due. Undefined before the first consumer exists. */
   private listedUpTo: number | undefined;
@@ -95,6 +97,7 @@ export class JetStreamView {
       if (revision < lowest) return `${key} ${revision} came when ${lowest} or more was due`;
       this.last = revision;
       this.revisions.add(revision);
+      this.keys.add(key);
       if (value === undefined) this.copy.delete(key);
       else {
         this.copy.set(key, value);
@@ -121,6 +124,8 @@ export class JetStreamView {
   /** Call when the first consumer has delivered the number of entries that it announced. */
   judgeKeys(): void {
     this.call.judge('consumer', (moment) => {
+      if (this.kind === 'keys' && isOrdered(moment.truth) && this.keys.size < this.revisions.size)
+        return 'within the announced count, a key came twice';
       for (const key of moment.truth.keys.keys()) {
         const wrong = this.putRevisions.has(key) ? undefined : wrongValue(moment, key, undefined, this.selects);
         if (wrong !== undefined) return `within the announced count, ${wrong}`;

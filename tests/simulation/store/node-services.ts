@@ -1,8 +1,9 @@
 /** The ports and settings with which a site's nodes start their services. */
 
-import type { Random } from '../../../src/base/index.js';
+import { pause, type Random } from '../../../src/base/index.js';
 import { connectRequests, findCluster, Watcher } from '../../../src/client/api/index.js';
 import type { MirrorKeeperParts } from '../../../src/client/mirror/index.js';
+import type { OrderedReads } from '../../../src/node/watch/index.js';
 import type { Life } from '../life.js';
 import type { Network } from '../network.js';
 import type { ServiceSettings } from '../node-services.js';
@@ -38,6 +39,21 @@ const connectorTo =
     };
   };
 
+/** Makes the listings of a node span several pages with writes in between, and notes when one has lost its pin. */
+function observeListings(site: Site, life: Life, reads: OrderedReads): void {
+  const { read } = reads;
+  const observed: OrderedReads['read'] = async (bucket, selection, query, timeoutMs) => {
+    const { after, retainedUpTo, pinnedAt } = query;
+    const maxCount = site.hasSmallPages && after < retainedUpTo ? Math.min(query.maxCount, 3) : query.maxCount;
+    if (maxCount < query.maxCount && after > 0) await pause(life.clock, 20);
+    const page = await read(bucket, selection, { ...query, maxCount }, timeoutMs);
+    if (pinnedAt !== undefined && maxCount > 0 && (page.node !== pinnedAt || page.head.revision !== retainedUpTo))
+      site.pinLostMs = site.world.nowMs;
+    return page;
+  };
+  Object.assign(reads, { read: observed });
+}
+
 export async function serve(site: Site, node: SimNode, settings?: ServiceSettings): Promise<void> {
   const { life, endpoint, services } = node;
   if (life === undefined || endpoint === undefined) return;
@@ -49,5 +65,6 @@ export async function serve(site: Site, node: SimNode, settings?: ServiceSetting
     ...(site.source && { connectRemote: connectorTo(site.source.network, life, site.world.fork()) }),
     ...settings,
   });
+  if (started !== undefined) observeListings(site, life, started.watches.ordered);
   if (started !== undefined && site.cluster.nodes.includes(node)) site.onOrderedReads(life, started.watches.ordered);
 }

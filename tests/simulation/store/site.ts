@@ -99,6 +99,10 @@ export class Site {
   onChange: (bucket: BucketTruth, key: string, version: Version) => void = () => {};
   onMapChange: () => void = () => {};
   /** Called whenever a node has started its services. */
+  /** Whether a page of an ordered bucket's listing has only a few versions. */
+  hasSmallPages = false;
+  /** When a listing last had to go on without its pin. */
+  pinLostMs = Number.NEGATIVE_INFINITY;
   onOrderedReads: (life: Life, reads: OrderedReads) => void = () => {};
   private readonly disturbances = new Disturbances();
   private orders!: ClusterOrders;

@@ -52,7 +52,10 @@ export class Workloads {
     this.writes = new WriteLoad(run);
     this.thinkMs = run.world.pick([60, 150, 400]);
     if (!run.has('ordered')) return;
-    for (const site of sites) site.onOrderedReads = (life, reads) => readByRevision(run, site, life, reads);
+    for (const site of sites) {
+      site.onOrderedReads = (life, reads) => readByRevision(run, site, life, reads);
+      site.hasSmallPages = run.has('jetstream') && run.world.seed % 2 === 0;
+    }
   }
 
   get isIdle(): boolean {
@@ -85,6 +88,7 @@ export class Workloads {
       // With two loops, a lost request does not leave the rest of a fault untested.
       for (const pickBucket of [() => 'a', () => program.pick(run.bucketsAt(site))])
         this.loop(program, 500, () => load.step(pickBucket()));
+      if (site.hasSmallPages) this.loop(program, 300, () => load.listKeys('a'));
     }
     if (run.has('jetstream') && site.source === undefined) {
       const program = await Program.start(site, `${site.name}-unawaited`, false);

@@ -109,7 +109,8 @@ for (const [server, { connection, ask, put, create, consume, last, get }] of Obj
 
   t.test(`${server}: a consumer has the defaults, every start, and 1,000 filters`, async (t) => {
     const info = await consume('b', 'plain', { description: '', filter_subjects: null, max_batch: -1 });
-    const { metadata: _, ...config } = info.config;
+    const { metadata, ...config } = info.config;
+    if (server === 'Ringraft') t.equal(metadata, undefined, 'nats.js could not send it back through nats-server 2.9');
     t.strictSame(config, {
       ...{ name: 'plain', deliver_policy: 'all', ack_policy: 'none', replay_policy: 'instant' },
       ...{ max_deliver: -1, max_waiting: 512, inactive_threshold: 5e9, num_replicas: 0 },

@@ -135,7 +135,8 @@ function configOf(given: object): { readonly config: Config } | Refusal {
     ...{ deliver_policy: 'all', ack_policy: 'none', replay_policy: 'instant', max_deliver: -1, num_replicas: 0 },
     ...{ inactive_threshold: usualInactiveMs * nanosecondsPerMs, ...fields },
     ...(fields.deliver_policy === 'undefined' && { deliver_policy: 'all' }),
-    metadata: withLevels(fields.metadata as Record<string, string> | undefined, 0),
+    // nats.js recreates a consumer from this configuration, and refuses to send metadata through nats-server 2.9.
+    ...(fields.metadata !== undefined && { metadata: withLevels(fields.metadata as Record<string, string>, 0) }),
   };
   return { config };
 }

@@ -158,6 +158,8 @@ export const featureLevels = {
   branchDigests: 16,
   /** A leader keeps an ordered bucket as it was when a JetStream listing began. */
   pinnedListings: 16,
+  /** A version in an ordered bucket records that a create wrote it, or the TTL of its purge. */
+  versionTraits: 16,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

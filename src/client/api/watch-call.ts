@@ -13,7 +13,9 @@ import {
   requestHeaders,
   resetReasonOf,
   strictLineage,
+  traitsOf,
   unfitForSubject,
+  type VersionTraits,
   versionsHeader,
   type WatchedSequence,
   type WatchedVersions,
@@ -51,7 +53,11 @@ export type WatchedChange = {
   /** The put attached the key to a lease. Nodes of release 0.2 do not report it. */
   readonly isLeased?: true;
   /** Present if the page has a `sequence`. */
-  readonly version?: { readonly writtenAtMs: number; readonly mark: Mark; readonly isSuperseded: boolean };
+  readonly version?: VersionTraits & {
+    readonly writtenAtMs: number;
+    readonly mark: Mark;
+    readonly isSuperseded: boolean;
+  };
 };
 
 /** One response to a watch request. */
@@ -197,10 +203,19 @@ function reasonIn(word: unknown): Pick<ChangePage, 'resetReason'> {
   return resetReason === undefined ? {} : { resetReason };
 }
 
-type VersionFields = { readonly writtenAtMs?: unknown; readonly marker?: unknown; readonly superseded?: unknown };
+type VersionFields = Parameters<typeof traitsOf>[0] & {
+  readonly writtenAtMs?: unknown;
+  readonly marker?: unknown;
+  readonly superseded?: unknown;
+};
 
-const versionIn = ({ writtenAtMs, marker, superseded }: VersionFields): Pick<WatchedChange, 'version'> => ({
-  version: { writtenAtMs: Number(writtenAtMs ?? 0), mark: markOfWord(marker), isSuperseded: superseded === true },
+const versionIn = ({ writtenAtMs, marker, superseded, ...traits }: VersionFields): Pick<WatchedChange, 'version'> => ({
+  version: {
+    writtenAtMs: Number(writtenAtMs ?? 0),
+    mark: markOfWord(marker),
+    isSuperseded: superseded === true,
+    ...traitsOf(traits),
+  },
 });
 
 function protobufPage(answer: ReturnType<typeof decodeAnswer<'KvWatchAnswer'>>, subject: string): ChangePage {

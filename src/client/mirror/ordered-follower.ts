@@ -15,6 +15,7 @@ import {
   type BucketRules,
   KeyChange,
   Mark,
+  traitsOf,
   type VersionPage,
   type WatchedSequence,
 } from '../../protocol/wire/index.js';
@@ -85,7 +86,7 @@ function versionOf({
   const written = { key, revision, writtenAtMs };
   if (isLeased === true)
     return { ...written, kind: KeyChange.Delete, mark: Mark.Transient, value: emptyBytes, expiresAtMs: 0 };
-  return { ...written, kind: kinds[op], mark, value, expiresAtMs };
+  return { ...written, kind: kinds[op], mark, value, expiresAtMs, ...traitsOf(version ?? {}) };
 }
 
 /** Divides items into those of single writes. There is always one list. */

@@ -5,6 +5,7 @@ import {
   hasWildcards,
   type KeyFilter,
   markerHeaders,
+  maxTtlMs,
   requestHeaders,
   type WatchedVersions,
 } from '../../protocol/wire/index.js';
@@ -50,11 +51,13 @@ function ttlOf(ttl: string): number {
   throw refused(`${shown} is no time to live: 90s, 1h30m or seconds`);
 }
 
-function isMarkerTtl(ttl: string | undefined): boolean {
-  if (!ttl || ttl === 'never') return false;
-  if (ttlMsOf(ttl) !== undefined) return true;
+/** Undefined for a purge without a TTL. With 0, its marker stays for the bucket's marker TTL. */
+function markerTtlOf(ttl: string | undefined): number | undefined {
+  if (!ttl || ttl === 'never') return undefined;
+  const ms = ttlMsOf(ttl);
+  if (ms !== undefined) return Math.min(Math.max(Math.ceil(ms), 0), maxTtlMs);
   warnOnce(`purge ignores its ttl, which must be a duration such as 90s, not ${described(ttl)}`);
-  return false;
+  return undefined;
 }
 
 /** For options where 0 and null mean absent. */
@@ -233,8 +236,9 @@ export class Bucket implements WholeKv {
   }
 
   private async removeKeys(key: string, { previousSeq, ttl }: OptionsOfCall['purge'], purge?: true): Promise<void> {
-    const markers = isMarkerTtl(ttl) ? 'transient' : 'true';
-    const options = { [requestHeaders.purge]: purge };
+    const ttlMs = markerTtlOf(ttl);
+    const markers = ttlMs === undefined ? 'true' : 'transient';
+    const options = { [requestHeaders.purge]: purge, [markerHeaders.ownTtlMs]: unlessZero(ttlMs) };
     const expected = unlessZero(previousSeq);
     if (!hasWildcards(key)) {
       const condition = { [requestHeaders.expectedRevision]: expected };

@@ -141,7 +141,7 @@ const deleteOptions = {
 
 const purgeOptions = {
   ...deleteOptions,
-  /** In an ordered bucket, any duration makes the marker stay for the bucket's `markerTTL`. Other buckets have no markers. */
+  /** How long the marker stays in an ordered bucket, such as `90s`. Other buckets have no markers. */
   ttl: anySetting<string>(),
 };
 

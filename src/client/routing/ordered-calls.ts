@@ -44,7 +44,7 @@ import { readVersionPage, type VersionPagesParts } from './version-pages.js';
 
 export type OrderedCallsParts = VersionPagesParts & { readonly bulk: BulkOperations; readonly submit: Submit };
 
-/** Unlike elsewhere, `ifRevision` also matches a marker, and 0 does not. */
+/** Unlike elsewhere, `ifRevision` also matches a marker, and 0 does not. `ttlMs` may also be that of a transient marker. */
 export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs' | 'timeoutMs'> & {
   readonly [callOrder]?: CallOrder;
 };
@@ -90,6 +90,9 @@ export function orderedWriteOperation(
       ? writeOperation(OperationKind.Delete, bucket.id, key, Buffer.of(what), options)
       : writeOperation(OperationKind.Put, bucket.id, key, what, options);
   if (options.ifRevision !== undefined) operation.condition = ConditionKind.LastRevision;
+  // In a bucket with a history, JetStream raises a TTL to the marker TTL.
+  if (typeof what === 'number' && operation.ttlMs > 0 && (bucket.history ?? 1) > 1)
+    operation.ttlMs = Math.max(operation.ttlMs, bucket.markerTtlMs ?? 0);
   return placedIn(bucket, operation);
 }
 

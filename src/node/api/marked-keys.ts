@@ -22,7 +22,11 @@ import type { Serving } from './endpoint.js';
 import { badRequest, type Fields } from './fields.js';
 import type { Answer, Form } from './response.js';
 
-type Marking = { readonly isTransient: boolean; readonly dropBelow: number | undefined };
+type Marking = {
+  readonly isTransient: boolean;
+  readonly ownTtlMs: number | undefined;
+  readonly dropBelow: number | undefined;
+};
 
 type MarkedRequest = Marking & {
   readonly name: string;
@@ -32,7 +36,7 @@ type MarkedRequest = Marking & {
   readonly options: ReadOptions & WriteOptions;
 };
 
-const { markers: markersHeader, dropBelow: dropHeader } = markerHeaders;
+const { markers: markersHeader, dropBelow: dropHeader, ownTtlMs: ttlHeader } = markerHeaders;
 
 const ofEveryRequest = ['timeoutMs'];
 const ofWrites = [...ofEveryRequest, 'ifRevision', 'requestId'];
@@ -61,12 +65,19 @@ export function markingIn(
     throw badRequest(`header ${markersHeader} is for get, put and del with the key in the subject`);
   const isTransient = word === 'transient' && options.purge === true;
   if (word !== 'true' && !isTransient) throw badRequest(`header ${markersHeader} is true, or transient for a purge`);
+  const ttl = headers?.[ttlHeader];
+  if (ttl !== undefined && !(isTransient && /^[1-9]\d{0,14}$/.test(ttl)))
+    throw badRequest(`header ${ttlHeader} must be a number of milliseconds, and requires ${markersHeader}: transient`);
   const other = Object.keys(options).find((option) => !known.includes(option));
   if (other !== undefined) {
     const header = below === undefined ? markersHeader : dropHeader;
     throw badRequest(`${fields.nameOf(fieldNames[other] ?? other)} cannot go with header ${header}`);
   }
-  return { isTransient, dropBelow: below === undefined ? undefined : Number(below) };
+  return {
+    isTransient,
+    ownTtlMs: ttl === undefined ? undefined : Number(ttl),
+    dropBelow: below === undefined ? undefined : Number(below),
+  };
 }
 
 async function visibleVersion(
@@ -125,7 +136,8 @@ export function writeMarked(
   bucket: MapBucket,
   request: MarkedRequest,
 ): Promise<Pick<Version, 'revision' | 'writtenAtMs'>> {
-  const { purge, ...options } = request.options;
+  const { purge, ...given } = request.options;
+  const options = request.ownTtlMs === undefined ? given : { ...given, ttlMs: request.ownTtlMs };
   const mark = request.isTransient ? Mark.Transient : purge === true ? Mark.Purge : Mark.Plain;
   return orderedCallsOf(client).writeVersion(bucket, request.key, request.value ?? mark, options);
 }

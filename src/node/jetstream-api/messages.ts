@@ -7,18 +7,26 @@ import {
   type MapBucket,
   Mark,
   maxTtlMs,
+  positionAfter,
   responseNeedsWords,
   usualMarkerTtlMs,
   type VersionPage,
-  positionAfter,
 } from '../../protocol/wire/index.js';
 import { type OrderedBucket, type OrderedReads, retainedVersions, type Selection } from '../watch/index.js';
 
 const none: BusHeaders = {};
+const created: BusHeaders = { 'Nats-Expected-Last-Subject-Sequence': '0' };
 const deleted: BusHeaders = { 'KV-Operation': 'DEL' };
 const purged: BusHeaders = { 'KV-Operation': 'PURGE', 'Nats-Rollup': 'sub' };
 /** nats-server sends no `KV-Operation` here, so clients older than its markers take an expiry for an empty value. */
 const expired: BusHeaders = { ...purged, 'Nats-Marker-Reason': 'MaxAge' };
+
+/** The headers as nats-server sends them, for a kind of consumer that no client older than its markers makes. */
+export function exactHeaders(headers: BusHeaders): BusHeaders {
+  if (headers['Nats-Marker-Reason'] === undefined) return headers;
+  const { 'KV-Operation': _, ...exact } = headers;
+  return exact;
+}
 
 /** In the format of Go's durations, such as `1m30s`. */
 function ttlText(ms: number): string {
@@ -28,32 +36,35 @@ function ttlText(ms: number): string {
   return `${hours > 0 ? `${hours}h` : ''}${minutes > 0 ? `${minutes % 60}m` : ''}${(ms % 60_000) / 1000}s`;
 }
 
-/** Headers are not stored. `Nats-TTL` tells how long a version stays, unless that is the bucket's TTL. */
+/** Headers are derived from the version. `Nats-TTL` tells how long a version stays, unless that is the bucket's TTL. */
 export function headersOf(
   {
     kind,
     mark = Mark.Plain,
     writtenAtMs,
     expiresAtMs,
-  }: Pick<KeyVersion, 'kind' | 'writtenAtMs' | 'expiresAtMs'> & { readonly mark?: Mark },
+    isCreate,
+    ownTtlMs,
+  }: Pick<KeyVersion, 'kind' | 'writtenAtMs' | 'expiresAtMs' | 'isCreate' | 'ownTtlMs'> & { readonly mark?: Mark },
   { ttlMs, markerTtlMs }: MapBucket,
 ): BusHeaders {
   if (kind === KeyChange.Put) {
-    const ownTtlMs = expiresAtMs - writtenAtMs;
-    return ownTtlMs > 0 && ownTtlMs !== ttlMs ? { 'Nats-TTL': ttlText(ownTtlMs) } : none;
+    const [headers, lifetimeMs] = [isCreate ? created : none, expiresAtMs - writtenAtMs];
+    return lifetimeMs > 0 && lifetimeMs !== ttlMs ? { ...headers, 'Nats-TTL': ttlText(lifetimeMs) } : headers;
   }
   if (mark < Mark.Transient) return mark === Mark.Plain ? deleted : purged;
   const headers = kind === KeyChange.Expire ? expired : purged;
-  return { ...headers, 'Nats-TTL': ttlText(markerTtlMs ?? usualMarkerTtlMs(ttlMs)) };
+  return { ...headers, 'Nats-TTL': ttlText(ownTtlMs || (markerTtlMs ?? usualMarkerTtlMs(ttlMs))) };
 }
 
 /**
- * Whether JetStream would have the version as a message at `wallMs`. It removes each older version when the bucket's TTL
+ * Whether JetStream would have the version as a message at `wallMs`. It removes each older version when its TTL
  * has passed, whereas they stay here until the key is written or expires.
  */
 export function isMessage(version: KeyVersion, { ttlMs }: MapBucket, wallMs: number): boolean {
-  const { mark, expiresAtMs, isSuperseded, writtenAtMs } = version;
-  const endMs = isSuperseded && ttlMs > 0 ? writtenAtMs + ttlMs : expiresAtMs;
+  const { mark, expiresAtMs, isSuperseded, writtenAtMs, ownTtlMs } = version;
+  const lifetimeMs = Math.min(ttlMs || Infinity, ownTtlMs || Infinity);
+  const endMs = isSuperseded ? writtenAtMs + lifetimeMs : expiresAtMs;
   return mark !== Mark.Hidden && (endMs === 0 || endMs > wallMs);
 }
 

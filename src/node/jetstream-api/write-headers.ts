@@ -32,7 +32,7 @@ export type WriteRequest = {
   /** The value, or the marker of a removal. */
   readonly what: Buffer | Mark;
   readonly conditions: WriteOptions;
-  /** The TTL of a value. Infinity: it is to outlast the bucket's TTL. */
+  /** The TTL of a value or of a purge's marker. Infinity: it is to outlast the bucket's TTL. */
   readonly ttlMs: number | undefined;
   readonly isPurge: boolean;
   /** Whether a put or a delete is to remove the key's older versions. */
@@ -89,13 +89,14 @@ export function writeRequestOf(
   const isRollup = !isPurge && Boolean(headers[names.rollup]);
   const conditions = conditionsOf(headers);
   if (operation === 'PUT') return { key, what: value, conditions, ttlMs, isPurge, isRollup };
-  // A marker has no TTL of its own. A purge that asks for one stays for the bucket's `markerTtlMs`.
-  const ofPurge = ttlMs === undefined || ttlMs === Infinity ? Mark.Purge : Mark.Transient;
-  return { key, what: isPurge ? ofPurge : Mark.Plain, conditions, ttlMs: undefined, isPurge, isRollup };
+  if (isPurge && ttlMs !== undefined && ttlMs !== Infinity)
+    return { key, what: Mark.Transient, conditions, ttlMs, isPurge, isRollup };
+  return { key, what: isPurge ? Mark.Purge : Mark.Plain, conditions, ttlMs: undefined, isPurge, isRollup };
 }
 
 /** A write without a TTL gets its bucket's, so only the longest TTL can stand for "never" there. */
-export function optionsIn(bucket: MapBucket, { conditions, ttlMs }: WriteRequest): WriteOptions {
+export function optionsIn(bucket: MapBucket, { conditions, ttlMs, isPurge }: WriteRequest): WriteOptions {
+  if (isPurge && bucket.ordered !== true) return conditions;
   if (ttlMs === undefined || (ttlMs === Infinity && bucket.ttlMs === 0)) return conditions;
   return { ...conditions, ttlMs: Math.min(ttlMs, maxTtlMs) };
 }

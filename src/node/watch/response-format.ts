@@ -1,5 +1,5 @@
 /** The contents of a watch response, and the interface through which an API encodes them. */
-import type { ChangeName, MarkerWord, ResetReason, WatchedSequence } from '../../protocol/wire/index.js';
+import type { ChangeName, MarkerWord, ResetReason, VersionTraits, WatchedSequence } from '../../protocol/wire/index.js';
 
 export type WatchEvent = {
   readonly op: ChangeName;
@@ -14,7 +14,7 @@ export type WatchEvent = {
   /** The put attached the key to a lease. */
   readonly isLeased?: true;
   /** For a watcher that has asked for the versions of an ordered bucket. */
-  readonly version?: {
+  readonly version?: VersionTraits & {
     readonly writtenAtMs: number;
     readonly marker?: NonNullable<MarkerWord>;
     readonly superseded?: true;

@@ -13,7 +13,24 @@ import { decode } from './message-codec.js';
 export const Mark = { Plain: 0, Purge: 1, Transient: 2, Hidden: 3 } as const;
 export type Mark = (typeof Mark)[keyof typeof Mark];
 
-export type StoredVersion = {
+/** What a version in an ordered bucket keeps of the headers of its write. Feature `versionTraits`. */
+export type VersionTraits = {
+  /** The value was written on the condition that its key had no revision. */
+  readonly isCreate?: boolean;
+  /** How long a transient marker stays, in place of the bucket's `markerTtlMs`. 0 means absent. */
+  readonly ownTtlMs?: number;
+};
+
+/** Only the traits that are set. */
+export const traitsOf = ({
+  isCreate,
+  ownTtlMs,
+}: {
+  readonly isCreate?: boolean | null | undefined;
+  readonly ownTtlMs?: number | null | undefined;
+}): VersionTraits | undefined => (ownTtlMs ? { ownTtlMs } : isCreate ? { isCreate } : undefined);
+
+export type StoredVersion = VersionTraits & {
   readonly revision: number;
   /** The shard's log time of the write; 0: the bucket kept no history at that time. */
   readonly writtenAtMs: number;
@@ -24,6 +41,8 @@ export type StoredVersion = {
   /** Absent means `Plain`. */
   readonly mark?: Mark;
 };
+
+export const withoutTraits = ({ isCreate: _, ownTtlMs: __, ...plain }: StoredVersion): StoredVersion => plain;
 
 /** In the declarations of the package, `Version` is the SDK's type, so this one is declared under a longer name. */
 export type { StoredVersion as Version };
@@ -42,12 +61,13 @@ export const encodeVersions = ({ versions, more }: Versions): Buffer =>
 export function decodeVersions(bytes: Buffer): Versions {
   const { versions, more } = decode(messages.Versions, bytes, 'the versions of a value do not read');
   return {
-    versions: (versions ?? []).map(({ revision, writtenAtMs, kind, value, mark }) => ({
+    versions: (versions ?? []).map(({ revision, writtenAtMs, kind, value, mark, ...traits }) => ({
       revision: revision ?? 0,
       writtenAtMs: writtenAtMs ?? 0,
       kind: (kind ?? KeyChange.Put) as KeyChange,
       value: (value ?? emptyBytes) as Buffer,
       ...(mark ? { mark: mark as Mark } : {}),
+      ...traitsOf(traits),
     })),
     more: more ?? false,
   };

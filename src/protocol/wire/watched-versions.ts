@@ -11,6 +11,7 @@ export const versionsHeader = 'Ringraft-Versions';
 export const markerHeaders = {
   markers: 'Ringraft-Markers',
   dropBelow: 'Ringraft-Drop-Below',
+  ownTtlMs: 'Ringraft-Marker-Ttl',
   op: 'Ringraft-Op',
   marker: 'Ringraft-Marker',
   writtenAtMs: 'Ringraft-Written-At',

@@ -1,8 +1,16 @@
 /** The line format of a backup's data files, and its conversion to restorable keys. */
 import { type MemberExpiries, RingraftError } from '../../base/index.js';
-import { changeOfWord, KeyChange, type Mark, type RestoredKey, type Version } from '../../protocol/wire/index.js';
+import {
+  changeOfWord,
+  KeyChange,
+  type Mark,
+  type RestoredKey,
+  traitsOf,
+  type Version,
+  type VersionTraits,
+} from '../../protocol/wire/index.js';
 
-type VersionLine = {
+type VersionLine = VersionTraits & {
   readonly revision?: number;
   readonly writtenAtMs?: number;
   /** The kind of change, such as a deletion, if this version of the key has no value. */
@@ -51,6 +59,7 @@ const versionIn = (line: VersionLine): Version => ({
   kind: line.op === undefined ? KeyChange.Put : (changeOfWord(line.op) ?? KeyChange.Delete),
   value: valueIn(line),
   ...(line.mark ? { mark: line.mark } : {}),
+  ...traitsOf(line),
 });
 
 /**

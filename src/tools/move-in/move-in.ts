@@ -7,7 +7,7 @@
  * 3. The copy and the comparison read the source in the same way, so both would miss the same message. If nothing expires, the
  *    source's own count must therefore confirm what was read.
  */
-import { afterEffect, isRingraftError, RingraftError } from '../../base/index.js';
+import { afterEffect, firstFeatureLevel, isRingraftError, RingraftError } from '../../base/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import { KeyChange, type MapBucket } from '../../protocol/wire/index.js';
 import { type Compared, Comparison, type ComparisonParts } from './comparison.js';
@@ -66,9 +66,10 @@ class Move {
     private readonly parts: MoveInParts,
     bucket: MapBucket,
     info: JetStreamInfo,
+    level: number,
   ) {
     const stallMs = (): number => (this.isFollowing ? Number.POSITIVE_INFINITY : parts.stallMs);
-    this.sides = new Sides({ ...parts, stallMs }, bucket, info);
+    this.sides = new Sides({ ...parts, stallMs }, bucket, info, level);
   }
 
   private get isFollowing(): boolean {
@@ -239,10 +240,10 @@ export async function moveIn(parts: MoveInParts): Promise<MoveInResult> {
   const { isCreated, isChanged, id } = await prepareTarget(parts, info);
   let move: Move | undefined;
   try {
-    await client.map(timeoutMs);
+    const { map } = await client.map(timeoutMs);
     const bucket = await client.bucketNamed(name);
     if (bucket.id !== id) throw new RingraftError('CONFLICT', `bucket ${name} was replaced meanwhile`);
-    move = new Move(parts, bucket, info);
+    move = new Move(parts, bucket, info, map.level ?? firstFeatureLevel);
     return { isCreated, ...(await move.run()) };
   } catch (error) {
     throw isChanged || move?.hasEffect ? afterEffect(error, undefined, { isPartlyStored: true }) : error;

@@ -1,5 +1,13 @@
 /** The two buckets of a move, as the copy and the comparison read and write them. Every call is retried while that may help. */
-import { type Clock, hasCode, isRingraftError, pause, RingraftError, unavailableCodes } from '../../base/index.js';
+import {
+  type Clock,
+  hasCode,
+  isRingraftError,
+  pause,
+  RingraftError,
+  supports,
+  unavailableCodes,
+} from '../../base/index.js';
 import type { RingraftClient, Settled } from '../../client/core/index.js';
 import { orderedCallsOf, type Trim } from '../../client/routing/index.js';
 import {
@@ -45,10 +53,12 @@ export class Sides {
     private readonly parts: SidesParts,
     readonly bucket: MapBucket,
     { config }: JetStreamInfo,
+    level: number,
   ) {
     const root = `$KV.${parts.stream.name.slice('KV_'.length)}.`;
     const { ttlMs, markerTtlMs = usualMarkerTtlMs(ttlMs) } = bucket;
-    this.translation = { root, allowsTtl: config.allow_msg_ttl === true, ttlMs, markerTtlMs };
+    const keepsTraits = supports(level, 'versionTraits');
+    this.translation = { root, allowsTtl: config.allow_msg_ttl === true, ttlMs, markerTtlMs, keepsTraits };
   }
 
   private async retrying<T>(call: () => Promise<T>): Promise<T> {

@@ -8,9 +8,10 @@ import {
   type StreamMessage,
   type StreamTtl,
 } from '../../protocol/transport/index.js';
-import { KeyChange, Mark, type Version } from '../../protocol/wire/index.js';
+import { KeyChange, Mark, type Version, type VersionTraits } from '../../protocol/wire/index.js';
 
-export type SourceVersion = Required<Version> & {
+export type SourceVersion = Version & {
+  readonly mark: Mark;
   readonly key: Buffer;
   /** When the first of the two buckets removes the version, in milliseconds since 1970; 0: never. */
   readonly endMs: number;
@@ -23,15 +24,20 @@ export type Translation = StreamTtl & {
   readonly root: string;
   /** How long the copy keeps a transient marker. */
   readonly markerTtlMs: number;
+  /** Whether the cluster's feature level keeps the TTL of a purge. */
+  readonly keepsTraits: boolean;
 };
 
-function changeOf(headers: BusHeaders, translation: Translation) {
-  if (!isMarkerMessage(headers)) return { kind: KeyChange.Put, mark: Mark.Plain };
+function changeOf(headers: BusHeaders, translation: Translation): Pick<SourceVersion, 'kind' | 'mark'> & VersionTraits {
+  const isCreate = headers['Nats-Expected-Last-Subject-Sequence'] === '0';
+  if (!isMarkerMessage(headers)) return { kind: KeyChange.Put, mark: Mark.Plain, ...(isCreate && { isCreate }) };
   const { 'KV-Operation': operation, 'Nats-Marker-Reason': reason } = headers;
   if (reason === 'MaxAge') return { kind: KeyChange.Expire, mark: Mark.Transient };
   if (operation === 'DEL' || reason === 'Remove') return { kind: KeyChange.Delete, mark: Mark.Plain };
-  // A marker has no TTL of its own here, and must not go earlier than in the source.
-  const isShortLived = (ownTtlMsOf(headers, translation) || Number.POSITIVE_INFINITY) <= translation.markerTtlMs;
+  const ownTtlMs = ownTtlMsOf(headers, translation);
+  if (ownTtlMs && translation.keepsTraits) return { kind: KeyChange.Delete, mark: Mark.Transient, ownTtlMs };
+  // A marker must not go earlier than in the source.
+  const isShortLived = (ownTtlMs || Number.POSITIVE_INFINITY) <= translation.markerTtlMs;
   return { kind: KeyChange.Delete, mark: isShortLived ? Mark.Transient : Mark.Purge };
 }
 
@@ -43,9 +49,10 @@ export function versionOf(message: StreamMessage, translation: Translation): Sou
   if (!subject.startsWith(root)) throw refused(`has the subject ${subject}, which does not begin with ${root}`);
   if (headers === undefined) throw refused('has headers that are malformed or too long');
   const writtenAtMs = Math.floor(message.storedAtMs);
-  const { kind, mark } = changeOf(headers, translation);
+  const { kind, mark, ...traits } = changeOf(headers, translation);
   const thereMs = lifetimeMsOf(headers, translation);
-  const hereMs = kind === KeyChange.Put ? thereMs : mark === Mark.Transient ? markerTtlMs : bucketTtlMs;
+  const hereMs =
+    kind === KeyChange.Put || traits.ownTtlMs ? thereMs : mark === Mark.Transient ? markerTtlMs : bucketTtlMs;
   const ttlMs = Math.min(thereMs || hereMs, hereMs || thereMs);
   const value = kind === KeyChange.Put ? payload : emptyBytes;
   const hasExtras =
@@ -53,5 +60,5 @@ export function versionOf(message: StreamMessage, translation: Translation): Sou
     value.length < payload.length ||
     Object.keys(headers).some((name) => !/^(nats-|kv-operation$)/i.test(name));
   const key = Buffer.from(subject.slice(root.length));
-  return { key, revision, writtenAtMs, kind, mark, value, endMs: ttlMs && writtenAtMs + ttlMs, hasExtras };
+  return { key, revision, writtenAtMs, kind, mark, ...traits, value, endMs: ttlMs && writtenAtMs + ttlMs, hasExtras };
 }

@@ -17,7 +17,7 @@ import {
 } from '../../../base/index.js';
 import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
 import { statusLineOf } from '../answers.js';
-import { unsendableWords } from '../messages.js';
+import { exactHeaders, unsendableWords } from '../messages.js';
 import { nanosecondsAt, streamOf, subjectOf, timeOf, unknownTime } from '../streams.js';
 import { AcknowledgedSource } from './acknowledged-source.js';
 import type { Source } from './base-source.js';
@@ -181,7 +181,8 @@ export abstract class Consumer {
   /** The message of the page's next entry. It stays the next one until `deliver` is called. */
   protected nextMessage(): Message {
     const entry = this.page.at(-1) as Entry;
-    const { op, key, revision, value, writtenAtMs = Date.parse(unknownTime), headers: own = markers[op] } = entry;
+    const { op, key, revision, value, writtenAtMs = Date.parse(unknownTime), headers: usual = markers[op] } = entry;
+    const own = this.acks === undefined ? usual : exactHeaders(usual);
     const { name, isHeadersOnly } = this.settings;
     const deliveries = (this.acks?.deliveriesOf(entry) ?? 0) + 1;
     const numbers = `${deliveries}.${revision}.${this.sequence + 1}.${nanosecondsAt(writtenAtMs)}.${this.pending - 1}`;

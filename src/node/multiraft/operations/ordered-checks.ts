@@ -35,10 +35,20 @@ export const faultOfKey = (bucket: MapBucket, key: Buffer): string | undefined =
   faultOfPrefix(bucket, key) ??
   (bucket.ringTag !== undefined && key.length === orderedPrefixBytes ? 'the key is empty' : undefined);
 
-const isWellFormed = ({ revision, writtenAtMs, kind, mark = Mark.Plain, value }: Version): boolean =>
+const isWellFormed = ({
+  revision,
+  writtenAtMs,
+  kind,
+  mark = Mark.Plain,
+  value,
+  isCreate,
+  ownTtlMs = 0,
+}: Version): boolean =>
   revision > 0 &&
   Math.max(revision, writtenAtMs) < maxRevision &&
   kind in changeWords &&
+  (!isCreate || kind === KeyChange.Put) &&
+  ownTtlMs <= (mark === Mark.Transient ? maxRevision : 0) &&
   (kind === KeyChange.Put ? mark === Mark.Plain : mark <= Mark.Hidden && value.length === 0);
 
 /** Checks the versions that a restore or a replay brings, newest first. */

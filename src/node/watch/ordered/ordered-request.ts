@@ -19,6 +19,7 @@ import {
   markerWords,
   positionAfter,
   type ResetReason,
+  traitsOf,
   type VersionPage,
   type VersionQuery,
   type WatchedSequence,
@@ -61,6 +62,7 @@ function versionEventOf(found: KeyVersion, withoutValue: boolean): WatchEvent {
     writtenAtMs: found.writtenAtMs,
     ...(marker && { marker }),
     ...(found.isSuperseded && { superseded: true as const }),
+    ...traitsOf(found),
   };
   return { ...event, ...(value && !withoutValue && { value }), version };
 }

@@ -1,7 +1,7 @@
 /** Encodes a shard's records for a backup, as self-describing JSON lines (docs/internals/data-format.md, "Backups"). */
 import { isUtf8 } from 'node:buffer';
 import { type BucketId, userKeyOf } from '../../../base/index.js';
-import { changeWords, KeyChange, type Version } from '../../../protocol/wire/index.js';
+import { changeWords, KeyChange, traitsOf, type Version } from '../../../protocol/wire/index.js';
 import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
 import { versionsOf } from '../records/versions.js';
 
@@ -14,11 +14,12 @@ const bytesText = (name: string, bytes: Buffer): string =>
   isUtf8(bytes) ? `"${name}":${JSON.stringify(bytes.toString())}` : `"${name}B64":"${bytes.toString('base64')}"`;
 
 /** A version that is a deletion or an expiry has `op` instead of a value. */
-const versionFields = ({ revision, writtenAtMs, kind, value, mark }: Version): object => ({
+const versionFields = ({ revision, writtenAtMs, kind, value, mark, ...traits }: Version): object => ({
   revision,
   ...(writtenAtMs > 0 ? { writtenAtMs } : {}),
   ...(kind === KeyChange.Put ? bytesField('value', value) : { op: changeWords[kind] }),
   ...(mark ? { mark } : {}),
+  ...traitsOf(traits),
 });
 
 export type KeyOfLine = { readonly bucketId: BucketId; readonly key: Buffer };

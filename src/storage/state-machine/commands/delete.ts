@@ -3,7 +3,7 @@
  * as not found.
  */
 import { isOrderedKey } from '../../../base/index.js';
-import { KeyChange, type Mark } from '../../../protocol/wire/index.js';
+import { KeyChange, Mark } from '../../../protocol/wire/index.js';
 import { type Effect, type KeyEffect, notFound } from './effect.js';
 
 export const deleteKey: KeyEffect = (writer, shard, command, before, current) => {
@@ -15,8 +15,10 @@ export const deleteKey: KeyEffect = (writer, shard, command, before, current) =>
 
 /** A delete outside a transaction. In an ordered bucket it may name a marker, which is written even for a missing key. */
 export const deleteOrMark: Effect = (writer, shard, command, before, current) => {
-  const { key, value } = command;
+  const { key, value, expiresAtMs } = command;
   if (value.length === 0 || !isOrderedKey(key)) return deleteKey(writer, shard, command, before, current);
-  const revision = writer.ordered.mark(shard, command, before, KeyChange.Delete, value[0] as Mark);
+  const mark = value[0] as Mark;
+  const ownTtlMs = mark === Mark.Transient && expiresAtMs > 0 ? shard.ttlOf(expiresAtMs) : 0;
+  const revision = writer.ordered.mark(shard, command, before, KeyChange.Delete, mark, ownTtlMs);
   return { code: 0, revision, found: current !== undefined };
 };

@@ -8,18 +8,27 @@
  * 3. A value that disappears leaves a marker, or else `vanishedAt` in the head, which resets the bucket's watchers.
  * 4. Every change of a record is in the shard's change ring or leaves a removal record, as incremental backups require.
  */
-import { emptyBytes, orderedPrefixBytes, userKeyOf } from '../../../base/index.js';
+import { emptyBytes, orderedPrefixBytes, supports, userKeyOf } from '../../../base/index.js';
 import {
+  type Command,
+  ConditionKind,
   type CopiedRange,
   KeyChange,
   type KeyName,
   Mark,
   usualMarkerTtlMs,
   type Version,
+  withoutTraits,
 } from '../../../protocol/wire/index.js';
 import type { ChangeRing } from '../changes/change-ring.js';
 import type { RecentVersions } from '../ordered/recent-versions.js';
-import { isHidden, newestIn, type VersionList, versionsAfterWrite } from '../records/ordered-versions.js';
+import {
+  isHidden,
+  lastRevisionOf,
+  newestIn,
+  type VersionList,
+  versionsAfterWrite,
+} from '../records/ordered-versions.js';
 import { orderKey } from '../records/revision-index.js';
 import { isLive, type StoredValue } from '../records/stored-values.js';
 import { isRemoved, removedAtMs, versionsOf } from '../records/versions.js';
@@ -27,7 +36,15 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { HistorySettings } from './kept-versions.js';
 
-type KeyOf = KeyName & HistorySettings;
+type KeyOf = KeyName & HistorySettings & Partial<Pick<Command, 'condition' | 'expectedRevision'>>;
+
+const expectsNoKey = ({ condition, expectedRevision }: KeyOf): boolean =>
+  condition === ConditionKind.Absent ||
+  (expectedRevision === 0 && (condition === ConditionKind.Revision || condition === ConditionKind.LastRevision));
+
+/** The version as the shard's feature level stores it. Nodes that know no traits ignore them too. */
+const storable = (shard: ShardState, version: Version): Version =>
+  supports(shard.featureLevel, 'versionTraits') ? version : withoutTraits(version);
 
 /** How far a replayed revision that overtakes the shard's pushes it ahead. Each push costs other watchers a backfill. */
 const replayHeadroom = 2 ** 20;
@@ -61,21 +78,23 @@ export class OrderedWriter {
     isLeased = false,
   ): number {
     const revision = shard.heads.edit(of).revision + 1;
-    this.append(
-      shard,
-      of,
-      before,
-      { revision, writtenAtMs: shard.timeMs, kind: KeyChange.Put, value },
-      expiresAtMs,
-      isLeased,
-    );
+    const isCreate = expectsNoKey(of) && lastRevisionOf(before, shard.timeMs) === 0;
+    const version = { revision, writtenAtMs: shard.timeMs, kind: KeyChange.Put, value, isCreate };
+    this.append(shard, of, before, version, expiresAtMs, isLeased);
     return revision;
   }
 
   /** Writes a marker, and returns its revision. */
-  mark(shard: ShardState, of: KeyOf, before: StoredValue | undefined, kind: KeyChange, mark: Mark): number {
+  mark(
+    shard: ShardState,
+    of: KeyOf,
+    before: StoredValue | undefined,
+    kind: KeyChange,
+    mark: Mark,
+    ownTtlMs = 0,
+  ): number {
     const revision = shard.heads.edit(of).revision + 1;
-    this.append(shard, of, before, { revision, writtenAtMs: shard.timeMs, kind, mark, value: emptyBytes }, 0);
+    this.append(shard, of, before, { revision, writtenAtMs: shard.timeMs, kind, mark, value: emptyBytes, ownTtlMs }, 0);
     return revision;
   }
 
@@ -98,9 +117,11 @@ export class OrderedWriter {
 
   /** Drops the record of a removed key if its time is over, and otherwise leaves a hint for that time. */
   expireMarker(shard: ShardState, of: KeyOf, before: StoredValue, markerTtlMs: number): void {
-    const { mark = Mark.Plain, writtenAtMs } = newestIn(before);
+    const { mark = Mark.Plain, writtenAtMs, ownTtlMs = 0 } = newestIn(before);
     const { versionsTtlMs = 0 } = of;
-    const ttlMs = mark >= Mark.Transient ? markerTtlMs || usualMarkerTtlMs(versionsTtlMs) : versionsTtlMs;
+    const usualMs = mark >= Mark.Transient ? markerTtlMs || usualMarkerTtlMs(versionsTtlMs) : versionsTtlMs;
+    // As in JetStream, the bucket's TTL cuts a marker's own one short.
+    const ttlMs = Math.min(ownTtlMs, versionsTtlMs || ownTtlMs) || usualMs;
     if (ttlMs === 0) return;
     if (writtenAtMs + ttlMs <= shard.timeMs) this.drop(shard, of, before);
     else this.records.addHint(shard, of, writtenAtMs + ttlMs);
@@ -164,8 +185,15 @@ export class OrderedWriter {
   }
 
   /** Writes a key from a backup with its original versions. */
-  restore(shard: ShardState, of: KeyOf, before: StoredValue | undefined, after: VersionList, endMs: number): void {
-    const [{ revision, writtenAtMs }] = after;
+  restore(
+    shard: ShardState,
+    of: KeyOf,
+    before: StoredValue | undefined,
+    [newest, ...older]: VersionList,
+    endMs: number,
+  ): void {
+    const after: VersionList = [storable(shard, newest), ...older.map((version) => storable(shard, version))];
+    const { revision, writtenAtMs } = newest;
     this.raise(shard, of, revision);
     const head = shard.heads.edit(of);
     head.writtenAtMs = Math.max(head.writtenAtMs, writtenAtMs);
@@ -178,10 +206,11 @@ export class OrderedWriter {
     shard: ShardState,
     of: KeyOf,
     before: StoredValue | undefined,
-    version: Version,
+    written: Version,
     expiresAtMs: number,
     isLeased = false,
   ): void {
+    const version = storable(shard, written);
     const head = shard.heads.edit(of);
     head.revision = version.revision;
     head.writtenAtMs = version.writtenAtMs;

@@ -11,6 +11,7 @@ import {
   decodeRestored,
   KeyChange,
   type Version,
+  withoutTraits,
 } from '../../../protocol/wire/index.js';
 import type { VersionList } from '../records/ordered-versions.js';
 import { removedAtMs } from '../records/versions.js';
@@ -33,7 +34,7 @@ export const restore: Effect = (writer, shard, command, before) => {
   if (name !== undefined && lease === undefined) return { code: leaseOver, revision: 0, found: false };
   const endMs = newest.kind === KeyChange.Put ? expiresAtMs : removedAtMs;
   if (isOrdered) writer.ordered.restore(shard, command, before, versions as VersionList, endMs);
-  else writer.store(shard, command, undefined, versions as VersionList, endMs);
+  else writer.store(shard, command, undefined, [withoutTraits(newest), ...versions.slice(1).map(withoutTraits)], endMs);
   if (lease !== undefined) writer.hang(shard, lease, command, newest.revision);
   return { code: 0, revision: newest.revision, found: true };
 };

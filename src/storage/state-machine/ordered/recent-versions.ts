@@ -1,7 +1,7 @@
 /** The tails of the ordered buckets that are being read from this node. Others cost no memory and no copy. */
 import { userKeyOf } from '../../../base/index.js';
 import type { KeyName, Version } from '../../../protocol/wire/index.js';
-import { Mark } from '../../../protocol/wire/index.js';
+import { Mark, traitsOf } from '../../../protocol/wire/index.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { VersionTail } from './version-tail.js';
 
@@ -41,6 +41,7 @@ export class RecentVersions {
       key: bytes.subarray(0, userKey.length),
       value: bytes.subarray(userKey.length),
       valueBytes: value.length,
+      ...traitsOf(version),
     });
     held.tail.trim(Math.min(maxBytesOfBucket, maxBytesOfAll / this.held.size));
   }

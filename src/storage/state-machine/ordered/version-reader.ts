@@ -24,6 +24,7 @@ import {
   KeyChange,
   type KeyVersion,
   Mark,
+  traitsOf,
   type VersionPage,
   type VersionQuery,
   type WildcardFilter,
@@ -353,6 +354,7 @@ function versionIn(
       value: read.withoutValues ? emptyBytes : value,
       expiresAtMs: isCurrent ? record.expiresAtMs : 0,
       isLeased: isCurrent && shard.leases.holding(read.bucketId, key)?.revision === revision,
+      ...traitsOf(version),
     };
   }
   return undefined;

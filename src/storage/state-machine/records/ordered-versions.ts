@@ -1,7 +1,7 @@
 /** The rules for the versions of one key in an ordered bucket. Pure. */
 import { KeyChange, Mark, type Version } from '../../../protocol/wire/index.js';
 import { isLive, type StoredValue } from './stored-values.js';
-import { isRemoved, maxVersionsBytes, olderBytes, versionsOf } from './versions.js';
+import { bytesAsOlder, isRemoved, maxVersionsBytes, versionsOf } from './versions.js';
 
 /** Newest first. */
 export type VersionList = readonly [Version, ...Version[]];
@@ -30,7 +30,7 @@ export function versionsAfterWrite(
   if (before === undefined || maxVersions <= 1 || dropsOlder || !isVisible(before, timeMs)) return list;
   let bytes = newest.value.length;
   for (const older of versionsOf(before)) {
-    bytes += olderBytes + older.value.length;
+    bytes += bytesAsOlder(older);
     if (list.length === maxVersions || bytes > maxVersionsBytes) break;
     list.push(older);
   }

@@ -2,10 +2,12 @@
  * The on-disk format of a key's history (docs/internals/data-format.md). Older versions are stored inside the value's
  * record, so they move with it and no other code has to know about them.
  *
- *   versions = written:u48 kind:u8 older*                                   of the value itself, then the older ones, newest first
- *   older    = revision:u48 written:u48 kind:u8 length:u32 bytes
+ *   versions = head older*                                   of the value itself, then the older ones, newest first
+ *   older    = revision:u48 head length:u32 bytes
+ *   head     = written:u48 kind:u8 [ttl:u48]
  *
- * The upper four bits of `kind` are the `Mark` of a removal in an ordered bucket.
+ * The upper four bits of `kind` are the `Mark` of a removal in an ordered bucket. Only such a bucket has the flags for
+ * `VersionTraits`, and so heads of two sizes.
  *
  * A removed key that keeps its history is a record without a value whose TTL expired in 1970, so no read sees it.
  */
@@ -21,13 +23,21 @@ const headBytes = 7;
 /** The size of an older version without its value. */
 export const olderBytes = 17;
 const markShift = 4;
+const createFlag = 4;
+const ttlFlag = 8;
+const ttlBytes = 6;
 /**
  * The maximum size of a value and its history together. The oldest versions are dropped to fit; the value itself is
  * always kept.
  */
 export const maxVersionsBytes = 900_000;
 
-type Head = Pick<Version, 'writtenAtMs' | 'kind' | 'mark'>;
+type Head = Pick<Version, 'writtenAtMs' | 'kind' | 'mark' | 'isCreate' | 'ownTtlMs'>;
+
+const traitBytesOf = ({ ownTtlMs }: Head): number => (ownTtlMs ? ttlBytes : 0);
+
+/** The size of a version behind a newer one. */
+export const bytesAsOlder = (version: Version): number => olderBytes + traitBytesOf(version) + version.value.length;
 
 export const isRemoved = ({ expiresAtMs }: Pick<StoredValue, 'expiresAtMs'>): boolean => expiresAtMs === removedAtMs;
 
@@ -45,17 +55,21 @@ function endOf(older: Buffer, left: number, maxBytes: number): number {
   return end;
 }
 
-function writeHead(bytes: Buffer, at: number, { writtenAtMs, kind, mark = 0 }: Head): number {
-  bytes[writeU48(bytes, writtenAtMs, at)] = kind | (mark << markShift);
-  return at + headBytes;
+function writeHead(bytes: Buffer, at: number, { writtenAtMs, kind, mark = 0, isCreate, ownTtlMs }: Head): number {
+  const flags = (isCreate ? createFlag : 0) | (ownTtlMs ? ttlFlag : 0);
+  bytes[writeU48(bytes, writtenAtMs, at)] = kind | flags | (mark << markShift);
+  return ownTtlMs ? writeU48(bytes, ownTtlMs, at + headBytes) : at + headBytes;
 }
 
 /** The write time and the kind of the newest version. A value without history counts as a put at an unknown time. */
 function headOf(versions: Buffer): Head {
   if (versions.length === 0) return { writtenAtMs: 0, kind: KeyChange.Put };
   const byte = versions[headBytes - 1] as number;
-  const head = { writtenAtMs: u48At(versions, 0), kind: (byte % (1 << markShift)) as KeyChange };
-  return byte >> markShift === 0 ? head : { ...head, mark: (byte >> markShift) as Mark };
+  const head = { writtenAtMs: u48At(versions, 0), kind: (byte % createFlag) as KeyChange };
+  if (byte < createFlag) return head;
+  if (byte & createFlag) return { ...head, isCreate: true };
+  const mark = (byte >> markShift) as Mark;
+  return byte & ttlFlag ? { ...head, mark, ownTtlMs: u48At(versions, headBytes) } : { ...head, mark };
 }
 
 /**
@@ -94,7 +108,9 @@ function writeOlder(bytes: Buffer, start: number, revision: number, head: Head, 
 /** Encodes the history that is stored with the first of these versions, which is the newest. */
 export function versionsBehind([newest, ...older]: readonly [Version, ...Version[]]): Buffer {
   if (older.length === 0 && newest.writtenAtMs === 0 && newest.kind === KeyChange.Put) return emptyBytes;
-  const bytes = Buffer.allocUnsafe(older.reduce((sum, { value }) => sum + olderBytes + value.length, headBytes));
+  const bytes = Buffer.allocUnsafe(
+    older.reduce((sum, one) => sum + bytesAsOlder(one), headBytes + traitBytesOf(newest)),
+  );
   let at = writeHead(bytes, 0, newest);
   for (const version of older) at = writeOlder(bytes, at, version.revision, version, version.value);
   return bytes;
@@ -103,15 +119,13 @@ export function versionsBehind([newest, ...older]: readonly [Version, ...Version
 /** Yields all versions of a key, newest first. The values are views. */
 export function* versionsOf(stored: StoredValue): Generator<Version> {
   const versions = versionsIn(stored);
-  yield { revision: stored.revision, ...headOf(versions), value: valueIn(stored) };
-  for (let at = headBytes; at < versions.length; ) {
-    const valueAt = at + olderBytes;
+  const newest = headOf(versions);
+  yield { revision: stored.revision, ...newest, value: valueIn(stored) };
+  for (let at = headBytes + traitBytesOf(newest); at < versions.length; ) {
+    const head = headOf(versions.subarray(at + 6));
+    const valueAt = at + olderBytes + traitBytesOf(head);
     const end = valueAt + versions.readUInt32BE(valueAt - 4);
-    yield {
-      revision: u48At(versions, at),
-      ...headOf(versions.subarray(at + 6)),
-      value: versions.subarray(valueAt, end),
-    };
+    yield { revision: u48At(versions, at), ...head, value: versions.subarray(valueAt, end) };
     at = end;
   }
 }

@@ -166,6 +166,33 @@ for (const [server, { connection, ask, put, create, consume, last, get }] of Obj
     const ttls = ['kept', 'usual'].map(async (key) => (await last('short', key))?.get('Nats-TTL'));
     t.strictSame(await Promise.all(ttls), ['never', '10m0s']);
   });
+
+  t.test(`${server}: creates, purges and expiries are delivered with their headers`, async (t) => {
+    await create('marks', { max_msgs_per_subject: 1, subject_delete_marker_ttl: 600e9 });
+    const subject = createInbox();
+    const messages = connection.subscribe(subject, { timeout })[Symbol.asyncIterator]();
+    await consume('marks', 'acked', { deliver_subject: subject, ack_policy: 'explicit', ack_wait: 600e9 });
+    const next = async (): Promise<Headers> => {
+      const { headers } = (await messages.next()).value;
+      return Object.fromEntries(headers.keys().map((name: string) => [name, headers.get(name)]));
+    };
+    const creating = { 'Nats-Expected-Last-Subject-Sequence': '0', 'Nats-TTL': '1s' };
+    const purging = { 'KV-Operation': 'PURGE', 'Nats-Rollup': 'sub', 'Nats-TTL': '1s' };
+    await put('marks.purged', '', purging);
+    await put('marks.created', 'v', creating);
+    const expired = { 'Nats-Marker-Reason': 'MaxAge', 'Nats-Rollup': 'sub', 'Nats-TTL': '10m0s' };
+    t.strictSame([await next(), await next(), await next()], [purging, creating, expired]);
+    await until('the purge marker goes', async () => (await last('marks', 'purged'))?.code === 404);
+    t.equal((await last('marks', 'created'))?.get('KV-Operation'), server === 'Ringraft' ? 'PURGE' : '');
+
+    await create('floor', { subject_delete_marker_ttl: 600e9 });
+    await put('floor.k', '', purging);
+    t.match(
+      (await last('floor', 'k'))?.get('Nats-TTL'),
+      /^(600|10m0s)$/,
+      'with a history, the marker TTL is the minimum',
+    );
+  });
 }
 
 t.test('a write cannot name other keys than that of its subject', async (t) => {

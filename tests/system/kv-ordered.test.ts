@@ -146,9 +146,9 @@ t.test('an expiry is a purge, except in a bucket with a TTL and no markerTTL', a
     ['3 PUT next 1'],
   );
 
-  const short = await kvm.create('short', { ordered: true, markerTTL: 1, timeout });
+  const short = await kvm.create('short', { ordered: true, markerTTL: 3_600_000, timeout });
   await short.purge('stays');
-  await short.purge('goes', { ttl: '1s' });
+  await short.purge('goes', { ttl: '1ms' });
   await until('a marker with a TTL goes', async () => (await historyOf(short)).join() === '1 PURGE stays 0');
 });
 
@@ -181,6 +181,7 @@ t.test('the headers for markers are honoured or refused by name', async (t) => {
       /Kv-Expected-Revision cannot go with header Ringraft-Drop-Below/,
     ],
     ['del.same', { 'Ringraft-Markers': 'transient' }, /is true, or transient for a purge/],
+    ['del.same', { ...markers, 'Ringraft-Marker-Ttl': '5' }, /requires Ringraft-Markers: transient/],
     ['get.same', { ...markers, 'Kv-Consistency': 'one' }, /Kv-Consistency cannot go with/],
     ['incr.same', markers, /is for get, put and del/],
   ] as const) {

@@ -147,6 +147,14 @@ t.test('a value expires when the server would remove it, and a marker that goes 
   t.match(await move(source), { outcome: 'equal', notes: [/a marker's payload or TTL, are not copied: 1/] });
 });
 
+t.test('a purge keeps its TTL, and a value that it was created', async (t) => {
+  const source = new FakeStream('traits', withMarkers);
+  source.put('created', 'x', { 'Nats-Expected-Last-Subject-Sequence': '0' });
+  source.put('purged', '', { 'KV-Operation': 'PURGE', 'Nats-Rollup': 'sub', 'Nats-TTL': '2h' });
+  t.has(await move(source), { outcome: 'equal' });
+  t.has(await versionsIn('traits'), [{ isCreate: true }, { ownTtlMs: 2 * hourMs }]);
+});
+
 async function open(bucket: string) {
   const stream = await openJetStreamStream(
     { servers: [url], name: 'test' },

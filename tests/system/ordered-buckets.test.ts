@@ -7,8 +7,10 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectToNats } from 'nats';
 import t from '#tap';
+import { orderedCallsOf } from '../../src/client/routing/index.js';
 import { json, text } from '../../src/client/sdk/codecs.js';
 import { type Bucket, type BucketSettings, connect, type Watch } from '../../src/client/sdk/index.js';
+import { Mark } from '../../src/protocol/wire/index.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
@@ -220,6 +222,20 @@ t.test('backups keep revisions, markers and history, and a restore never reuses 
   t.same(await listing(bucket, { afterRevision: lost }), ['reset expired', 'put a 3 3']);
   t.ok((await bucket.put('d', 'new')).revision > lost);
   t.match(await listing(bucket, { afterRevision: lost }), [/^reset/], 'also once the sequence has passed the revision');
+});
+
+t.test('backups keep the TTL of a purge and the condition of a create', async (t) => {
+  await ordered('traits');
+  const client = await cluster.client();
+  const [calls, bucket] = [orderedCallsOf(client), await client.bucketNamed('traits')];
+  await calls.write(bucket, 'created', Buffer.from('v'), { ifRevision: 0 });
+  await calls.write(bucket, 'purged', Mark.Transient, { ttlMs: 7_200_000 });
+  const directory = join(cluster.directory, 'traits');
+  await kvctl('backup', 'create', directory);
+  await kvctl('backup', 'restore', directory, 'traits', '--as', 'restored');
+  await client.map();
+  const { versions } = await calls.versions(await client.bucketNamed('restored'), 0, 10);
+  t.has(versions, [{ isCreate: true }, { ownTtlMs: 7_200_000 }]);
 });
 
 t.test('a restore continues above the revisions of the bucket that it replaces, even after a leap', async (t) => {

@@ -71,6 +71,9 @@ export type VersionReaderParts = {
 /** An entry of the revision index. `key` is a stored key. */
 type Indexed = { readonly revision: number; readonly key: Buffer };
 
+/** The selected entries up to revision `upTo`. `count` is the number of entries examined for them. */
+type IndexPage = { readonly entries: readonly Indexed[]; readonly upTo: number; readonly count: number };
+
 /** A key's record, or why it is yet to be read: it is large, or it was written after the read's pin. */
 type Fetched = StoredValue | 'large' | 'pinned' | undefined;
 
@@ -181,14 +184,15 @@ export class VersionReader {
       ...{ versions, upTo, head: pin?.head ?? headIn(shard, bucketId), isComplete: false },
       ...(pin && { firstHead: last }),
     });
+    const recent = pin === undefined ? this.recentEntries(shard, read, last) : undefined;
     if (pin !== undefined) await pin.ready;
-    else if (!read.isExact) await this.waits.written(shard);
+    else if (!read.isExact && recent === undefined) await this.waits.written(shard);
     if (this.waits.isStopped) return endAt(read.after);
     const { clock } = this.parts;
     const endsMs = pin === undefined ? Number.POSITIVE_INFINITY : clock.nowMs() + maxPinnedMs;
     const isSpent = (): boolean => readBytes > maxReadBytes || (readBytes > 0 && clock.nowMs() > endsMs);
     let [bytes, readBytes, examined] = [0, 0, 0];
-    for await (const { entries, upTo, count } of this.entriesOf(read, last, pin)) {
+    for await (const { entries, upTo, count } of recent ?? this.entriesOf(read, last, pin)) {
       const keys = entries.map(({ key }) => key);
       const records = await this.recordsOf(bucketId, keys, pin);
       for (const [at, { revision, key }] of entries.entries()) {
@@ -210,12 +214,26 @@ export class VersionReader {
     return endAt(last);
   }
 
-  /** Yields the selected entries up to revision `last`. `count` is the number of entries examined for them. */
-  private async *entriesOf(
-    read: VersionRead,
-    last: number,
-    pin: PinnedBucket | undefined,
-  ): AsyncGenerator<{ readonly entries: readonly Indexed[]; readonly upTo: number; readonly count: number }> {
+  /**
+   * Like `entriesOf`, if a few entries from the tail are all. It spares a write of the engine and several reads. The tail
+   * also has versions that are no longer retained, which the records then reveal.
+   */
+  private recentEntries(shard: ShardState, read: VersionRead, last: number): readonly IndexPage[] | undefined {
+    const tail = this.parts.recent.tailOf(shard, read.bucketId, this.parts.clock.nowMs());
+    const limits = { maxCount: entriesPerRead, maxBytes: Number.POSITIVE_INFINITY };
+    const found = read.isExact ? undefined : tail.since(read.after, selectorOf(read), limits);
+    if (found === undefined || found.cutAt !== undefined) return undefined;
+    const own = read.prefix.subarray(0, orderedPrefixBytes);
+    const entries = found.versions.map(({ revision, key }) => ({ revision, key: Buffer.concat([own, key]) }));
+    // The records of the second part are read only if the first does not fill the page.
+    const parts = [entries.slice(0, read.maxCount), entries.slice(read.maxCount)];
+    return parts.flatMap((some) =>
+      some.length === 0 ? [] : { entries: some, upTo: some.at(-1)?.revision ?? last, count: 0 },
+    );
+  }
+
+  /** Yields the selected entries up to revision `last`. */
+  private async *entriesOf(read: VersionRead, last: number, pin: PinnedBucket | undefined): AsyncGenerator<IndexPage> {
     const { bucketId, prefix, after } = read;
     const direct = await this.entriesByKey(read, last, pin);
     if (direct !== undefined) {
@@ -284,6 +302,13 @@ export class VersionReader {
     pin: PinnedBucket | undefined,
   ): Promise<Map<string, Fetched>> {
     const distinct = [...new Map(keys.map((key) => [mapKey(key), key]))];
+    const { reader } = this.parts;
+    // A fetch waits for a thread of the engine even if it has nothing to read.
+    if (distinct.every(([, key]) => (reader.storedBytesNow({ bucketId, key }) ?? Infinity) <= smallBytes)) {
+      const known = distinct.map(([, key]) => reader.peek(bucketId, key));
+      if (!known.includes(undefined))
+        return new Map(distinct.map(([name], at) => [name, asOf(pin, known[at] ?? undefined)]));
+    }
     const large = new Set<number>();
     const skipping = { maxBytes: smallBytes, onSkipped: (at: number): void => void large.add(at) };
     const found = await this.fetch(

@@ -87,12 +87,13 @@ t.test('a mirror has the versions of its source, and a JetStream client goes on 
   await paris.cluster.output('bucket', 'create', 'config', '--ordered', '--history', '3', '--ttl', '1h');
   const source = await paris.open('config');
   for (const value of ['1', '2', '3', '4']) await source.put('a', value);
-  await source.put('b', '1');
+  await source.create('b', '1');
   await source.delete('b');
   await source.put('c', '1');
-  await source.purge('c');
+  await source.purge('c', { ttl: '30m' });
   t.equal((await mirror('config')).code, 0);
-  t.same(await untilAlike('config'), ['2 put a', '3 put a', '4 put a', '5 put b', '6 del b', '8 del c purge']);
+  t.same(await untilAlike('config'), ['2 put a', '3 put a', '4 put a', '5 put b', '6 del b', '8 del c transient']);
+  t.has((await oslo.versions('config')).slice(3), [{ isCreate: true }, {}, { ownTtlMs: 1_800_000 }]);
   t.match(await oslo.bucket('config'), { ordered: true, history: 3, ttlMs: 3_600_000 });
 
   const copy = await oslo.open('config');

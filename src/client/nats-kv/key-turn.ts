@@ -172,6 +172,7 @@ export class KeyTurn {
     return {
       ...options,
       [markerHeaders.markers]: this.kind?.isOrdered ? markers : undefined,
+      [markerHeaders.ownTtlMs]: this.kind?.isOrdered ? options[markerHeaders.ownTtlMs] : undefined,
       [orderHeader]: call.isWrite && this.kind?.keepsCallOrder ? orderText([call]) : undefined,
       [requestHeaders.timeoutMs]:
         timeoutMs === undefined && leftMs > usualTimeoutMs - negligibleWaitMs ? undefined : leftMs,

@@ -71,6 +71,9 @@ export function isMessage(version: KeyVersion, { ttlMs }: MapBucket, wallMs: num
 export const messagesIn = ({ versions, wallMs }: VersionPage, bucket: MapBucket): readonly KeyVersion[] =>
   versions.filter((version) => isMessage(version, bucket, wallMs));
 
+/** No header can have such a subject. */
+export const hasLineBreak = (subject: string): boolean => /[\r\n]/.test(subject);
+
 export const selectionIn = ({
   prefix,
   isOneKey,

@@ -2,7 +2,7 @@
 import { Mark, type Version as StoredVersion } from '../../../src/protocol/wire/index.js';
 import { isLeased } from './keys.js';
 
-export type Entry = Required<Omit<StoredVersion, 'value'>> & {
+export type Entry = Required<Omit<StoredVersion, 'value' | 'isCreate' | 'ownTtlMs'>> & {
   readonly key: string;
   /** Undefined for a marker. */
   readonly value: string | undefined;

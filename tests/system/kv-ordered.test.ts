@@ -189,6 +189,7 @@ t.test('the headers for markers are honoured or refused by name', async (t) => {
       /Kv-Expected-Revision cannot go with header Ringraft-Drop-Below/,
     ],
     ['del.same', { 'Ringraft-Markers': 'transient' }, /is true, or transient for a purge/],
+    ['del.same', { 'Ringraft-Marker-Ttl': '5' }, /is true, or transient for a purge/],
     ['del.same', { ...markers, 'Ringraft-Marker-Ttl': '5' }, /requires Ringraft-Markers: transient/],
     ['get.same', { ...markers, 'Kv-Consistency': 'one' }, /Kv-Consistency cannot go with/],
     ['incr.same', markers, /is for get, put and del/],

@@ -57,7 +57,8 @@ export function markingIn(
 ): Marking | undefined {
   const word = headers?.[markersHeader];
   const below = headers?.[dropHeader];
-  if (word === undefined && below === undefined) return undefined;
+  const ttl = headers?.[ttlHeader];
+  if (word === undefined && below === undefined && ttl === undefined) return undefined;
   if (below !== undefined && (word !== 'true' || name !== 'del' || !/^\d{1,15}$/.test(below)))
     throw badRequest(`header ${dropHeader} is a revision, for del with ${markersHeader}: true`);
   const known = below === undefined ? allowed[name] : ofEveryRequest;
@@ -65,7 +66,6 @@ export function markingIn(
     throw badRequest(`header ${markersHeader} is for get, put and del with the key in the subject`);
   const isTransient = word === 'transient' && options.purge === true;
   if (word !== 'true' && !isTransient) throw badRequest(`header ${markersHeader} is true, or transient for a purge`);
-  const ttl = headers?.[ttlHeader];
   if (ttl !== undefined && !(isTransient && /^[1-9]\d{0,14}$/.test(ttl)))
     throw badRequest(`header ${ttlHeader} must be a number of milliseconds, and requires ${markersHeader}: transient`);
   const other = Object.keys(options).find((option) => !known.includes(option));

@@ -2,6 +2,7 @@ export type { SiteDots } from '../leaderless/index.js';
 export type { OwnChanges } from './change-requests.js';
 export { hasSeen } from './leaderless-token.js';
 export type { LeaderLocations } from './leaders.js';
+export { isLostRevision } from './ordered/lost-revisions.js';
 export { type OrderedReads, retainedVersions } from './ordered/ordered-reads.js';
 export { isOrdered, type OrderedBucket } from './ordered/version-requests.js';
 export type { Selection } from './prefix-index.js';

@@ -48,8 +48,8 @@ export type WatchedSequence = {
   /** Rises whenever versions are removed without a marker. */
   readonly purgeNumber: number;
   /**
-   * Present if a restore has replaced the bucket. A reader whose last revision is at most this one may hold values that the
-   * bucket no longer has.
+   * The request's plain revision, if a restore or a forced recovery has taken that back. The reader may hold values that
+   * the bucket no longer has.
    */
   readonly restoredUpTo?: number;
   /** The bucket's settings. */

@@ -19,15 +19,13 @@ import {
   type VersionPage,
   type VersionQuery,
 } from '../../../protocol/wire/index.js';
-import { type OrderedBucket, retainedVersions } from '../../watch/index.js';
-import { everyKey, headersOf, isMessage, outlinePages, readMs, selectionIn } from '../messages.js';
+import { isLostRevision, type OrderedBucket, retainedVersions } from '../../watch/index.js';
+import { headersOf, isMessage, outlinePages, readMs, selectionIn } from '../messages.js';
 import { BaseSource, pollMs, type Source } from './base-source.js';
 import type { Entry } from './entries.js';
 import type { ConsumerSettings } from './settings.js';
 
 const maxCountingMs = 1500;
-/** A restore leaves out more revisions than this. */
-const minLeap = 500_000;
 
 const queryOf = ({ start, startRevision, isHeadersOnly }: ConsumerSettings): VersionQuery => ({
   ...{ ...retainedVersions, isNewestOnly: start === 'newest', withoutValues: isHeadersOnly },
@@ -74,19 +72,15 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
 
   private async firstPage(endsMs: number): Promise<VersionPage> {
     const { bus, clock, level, watches } = this.parts;
-    const read = (query = this.query, selection = this.selection): Promise<VersionPage> =>
-      watches.ordered.read(this.bucket, selection, query, endsMs - clock.nowMs());
+    const read = (): Promise<VersionPage> =>
+      watches.ordered.read(this.bucket, this.selection, this.query, endsMs - clock.nowMs());
     let page = await read();
     if (page.isDiverged || this.settings.start === 'nothing') return page;
-    const { after } = this.query;
-    // Overwritten revisions and a purge can look like a leap, so it counts only in a bucket that has replaced another.
-    if (this.bucket.replaces !== undefined && after > 0 && page.head.vanishedAfter - after >= minLeap) {
-      // A client whose last revision begins a leap may have writes that were lost, so it gets every key again.
-      const next = await read({ ...retainedVersions, after: after - 1, withoutValues: true, maxCount: 1 }, everyKey);
-      if ((next.versions[0]?.revision ?? next.upTo) - after >= minLeap) {
-        this.query = { ...this.query, after: 0, isNewestOnly: true };
-        page = await read();
-      }
+    const last = { revision: this.query.after, head: page.head };
+    if (await isLostRevision(watches.ordered, this.bucket, last, endsMs - clock.nowMs())) {
+      // The client may have values that the bucket has lost, so it gets every key again.
+      this.query = { ...this.query, after: 0, isNewestOnly: true };
+      page = await read();
     }
     if (page.upTo >= page.head.revision || !supports(level?.() ?? 0, 'pinnedListings')) return page;
     this.query = { ...this.query, pin: bus.newInbox() };

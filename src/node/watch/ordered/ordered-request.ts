@@ -30,6 +30,7 @@ import { minReadMs } from '../read-admission.js';
 import type { WatchAnswer, WatchEvent } from '../response-format.js';
 import { decodePlace, encodePlace, hasIdentity, newestOf, revisionIn } from '../resume-token.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
+import { isLostRevision } from './lost-revisions.js';
 import { type OrderedReads, retainedVersions } from './ordered-reads.js';
 import type { OrderedBucket } from './version-requests.js';
 
@@ -74,6 +75,8 @@ export class OrderedRequest {
   private isListing = true;
   /** The shard's revision up to which the watcher knows of removals without a marker. Undefined if it gave a plain number. */
   private seenShardRevision: number | undefined;
+  /** The plain revision that a watcher of versions has resumed from, if that is of a lost write. */
+  private lostRevision: number | undefined;
   private isTold = false;
   private isReset = false;
   private resetReason: ResetReason | undefined;
@@ -130,6 +133,7 @@ export class OrderedRequest {
       else if (this.query.versions === undefined && this.mayHaveMissed(page)) this.reset('expired');
       else {
         const from = this.position.after;
+        if (this.seenShardRevision === undefined) await this.checkRevision(page);
         const isCaughtUp = this.take(page);
         const { events, selection, turns } = this.query;
         // A filter that few keys match would otherwise keep the request's read slot for the whole bucket.
@@ -138,6 +142,15 @@ export class OrderedRequest {
         if (isCaughtUp || events.count > 0 || isSpent || clock.nowMs() >= endsMs) return this.told(page, isCaughtUp);
       }
     }
+  }
+
+  /** A mirror, which asks for an outline, validates its position by a token. */
+  private async checkRevision({ head }: VersionPage): Promise<void> {
+    const { bucket, versions, timeoutMs } = this.query;
+    const revision = this.position.after;
+    if (versions === undefined || versions === 'outline') return;
+    if (await isLostRevision(this.parts.reads, bucket, { revision, head }, Math.max(timeoutMs, minReadMs)))
+      this.lostRevision = revision;
   }
 
   /** Returns undefined if the leader is unreachable, and the watcher has a position to try another node with. */
@@ -214,7 +227,7 @@ export class OrderedRequest {
       bytes,
       droppedUpTo,
       purgeNumber,
-      ...(this.query.bucket.replaces && { restoredUpTo: head.vanishedAfter }),
+      ...(this.lostRevision !== undefined && { restoredUpTo: this.lostRevision }),
       history,
       ttlMs,
       nowMs: wallMs,

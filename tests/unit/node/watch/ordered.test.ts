@@ -24,18 +24,18 @@ import {
 
 await initHash();
 
-const bucket = { id: 2, name: 'b', ordered: true, ringTag: 1, ttlMs: 0 } as OrderedBucket;
+const bucket = { id: 2, name: 'b', ordered: true, ringTag: 1, ttlMs: 0, createdAtMs: 1 } as OrderedBucket;
 const selection = { prefix: emptyBytes, isExact: false };
 const hourMs = 3_600_000;
 
 type Scripted = Partial<Omit<VersionPage, 'head'>> & { readonly upTo: number; readonly head: Partial<BucketHead> };
 
 /** `puts` has the revision of each key. By default the page is from the leader's memory. */
-function pageOf(puts: Record<string, number>, { head, ...rest }: Scripted): VersionPage {
+function pageOf(puts: Record<string, number>, { head, ...rest }: Scripted, writtenAtMs = 1): VersionPage {
   const { revision = rest.upTo } = head;
   const versions = Object.entries(puts).map(([key, revision]) => ({
     ...{ key: Buffer.from(key), revision, kind: KeyChange.Put, mark: Mark.Plain, value: emptyBytes, valueBytes: 0 },
-    ...{ writtenAtMs: 1, expiresAtMs: 0, isLeased: false, isSuperseded: false },
+    ...{ writtenAtMs, expiresAtMs: 0, isLeased: false, isSuperseded: false },
   }));
   const usual = { shardRevision: revision, failoverNumber: 1, firstHead: revision, wallMs: 1 };
   return {
@@ -150,6 +150,19 @@ test('a consumer does not take a long run of overwritten revisions for a restore
   script.push(pageOf({ hot: 900_000 }, end), pageOf({ hot: 900_000 }, end), pageOf({ cold: 1, hot: 900_000 }, end));
   t.deepEqual(await keysListed(reads, { deliver_policy: 'by_start_sequence', opt_start_seq: 50 }), ['hot']);
 });
+
+for (const [cause, floor, writtenAtMs] of [
+  ['a restore into a new cluster', 1_000_000, 0],
+  ['a forced recovery', 2 ** 36, 1],
+] as const) {
+  test(`a consumer that resumes from a revision that was lost in ${cause} gets every key`, async (t) => {
+    const { reads, script } = nodeOf(t);
+    const end = { upTo: floor, head: { vanishedAt: floor, vanishedAfter: floor - 1 } };
+    const kept = pageOf({ cold: 1 }, end, writtenAtMs);
+    script.push(pageOf({}, end), pageOf({}, end), kept, kept);
+    t.deepEqual(await keysListed(reads, { deliver_policy: 'by_start_sequence', opt_start_seq: 50 }), ['cold']);
+  });
+}
 
 test('a watcher is reset if a dropped marker has left the memory of the leader before its turn', async (t) => {
   const { script, watch } = nodeOf(t);

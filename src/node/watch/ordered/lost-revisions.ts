@@ -1,0 +1,35 @@
+/**
+ * Tells whether a reader's last revision belongs to a write that the bucket has lost. A restore, a forced recovery and a
+ * forced promotion make the sequence leap, and the lost revisions lie at the start of that gap. A bucket's head does not
+ * tell a leap from a purge, and overwritten revisions leave a gap too, so a gap counts only with a sign of its cause.
+ */
+import { emptyBytes } from '../../../base/index.js';
+import type { BucketHead, VersionPage } from '../../../protocol/wire/index.js';
+import { type OrderedReads, retainedVersions } from './ordered-reads.js';
+import type { OrderedBucket } from './version-requests.js';
+
+/** A restore leaves out more revisions than this. */
+const minLeap = 500_000;
+/** A forced recovery leaves out more revisions than this, which writes alone do not. */
+const minRecoveryLeap = 2 ** 35;
+
+const everyKey = { prefix: emptyBytes, isExact: false };
+
+/** Reads nothing unless the head allows a leap after the revision. Rejects like `OrderedReads.read`. */
+export async function isLostRevision(
+  reads: Pick<OrderedReads, 'read'>,
+  bucket: OrderedBucket,
+  { revision, head }: { readonly revision: number; readonly head: BucketHead },
+  timeoutMs: number,
+): Promise<boolean> {
+  if (revision === 0 || head.vanishedAfter - revision < minLeap) return false;
+  const firstAfter = (after: number): Promise<VersionPage> =>
+    reads.read(bucket, everyKey, { ...retainedVersions, after, withoutValues: true, maxCount: 1 }, timeoutMs);
+  const next = await firstAfter(revision - 1);
+  const gap = (next.versions[0]?.revision ?? next.upTo) - revision;
+  if (gap < minLeap) return false;
+  if (bucket.replaces !== undefined || gap >= minRecoveryLeap) return true;
+  // A bucket that was restored into a new cluster is younger than its versions. One of the configuration has no known age.
+  const [oldest] = (await firstAfter(0)).versions;
+  return oldest !== undefined && oldest.writtenAtMs < (bucket.createdAtMs ?? Number.POSITIVE_INFINITY);
+}

@@ -25,7 +25,7 @@ import { removeAll } from './removal.js';
 import { type Answer, type ApiRequest, oneKeyOf, type Requester, textOf } from './requester.js';
 import { keysOf } from './scanning.js';
 import { submit } from './scheduling.js';
-import type { FullStatus, KvEntry, KvWatchEntry, PurgeResponse, QueuedIterator, Bucket as WholeKv } from './types.js';
+import type { FullStatus, KvEntry, KvWatchEntry, PurgeResponse, QueuedIterator, BucketMethods } from './types.js';
 import { WatchRequests } from './watch-requests.js';
 import { beginWatch, type ReceivedChange, resumeWatch, watched } from './watching.js';
 
@@ -63,7 +63,7 @@ function markerTtlOf(ttl: string | undefined): number | undefined {
 /** For options where 0 and null mean absent. */
 const unlessZero = (number: number | undefined): number | undefined => Number(number ?? 0) || undefined;
 
-export class Bucket implements WholeKv {
+export class Bucket implements BucketMethods {
   private readonly binding: BucketBinding;
 
   constructor(private readonly parts: BucketParts) {

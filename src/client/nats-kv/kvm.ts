@@ -8,7 +8,7 @@ import { isDenied, isStoreError, refused } from './errors.js';
 import { NoopKvCodecs, validateBucket } from './keys.js';
 import { checked, knownKvOptions, type OptionsOfCall } from './options.js';
 import { Requester } from './requester.js';
-import type { JetStreamClient, KV, KvStatus, Lister, NatsConnection, Bucket as WholeKv } from './types.js';
+import type { JetStreamClient, KV, KvStatus, Lister, NatsConnection, BucketMethods } from './types.js';
 
 /** Throws for a wrong name or option. */
 function checkedBucket(givenName: string, given: BucketOptions): { name: string; options: BucketOptions } {
@@ -114,7 +114,7 @@ export class Kvm {
   }
 }
 
-export type Bucket = WholeKv;
+export type Bucket = BucketMethods;
 
 /** The static members of the class `Bucket` of `@nats-io/kv`. */
 export const Bucket = {

@@ -175,7 +175,7 @@ export type KV = RoKV & {
 };
 
 /** Every opened bucket also has these members, which `@nats-io/kv` has only in its class `Bucket`. */
-export type Bucket = Omit<KV, 'status'> & {
+export type BucketMethods = Omit<KV, 'status'> & {
   status(): Promise<FullStatus>;
   /** The bucket's name. */
   readonly bucket: string;

@@ -25,7 +25,7 @@ t.teardown(async () => {
 /** The nodes that sent a heartbeat since the last check. */
 const heard = new Set<string>();
 spy.subscribe('client', '_INBOX.>', ({ payload }) => {
-  const [, node] = /^\{"node":"(\w+)","waiting":\d+\}$/.exec(payload.subarray(0, 100).toString()) ?? [];
+  const [, node] = /^\{"node":"(\w+)","waiting":\d+[,}]/.exec(payload.subarray(0, 100).toString()) ?? [];
   if (node !== undefined) heard.add(node);
 });
 

@@ -25,7 +25,7 @@ import { removeAll } from './removal.js';
 import { type Answer, type ApiRequest, oneKeyOf, type Requester, textOf } from './requester.js';
 import { keysOf } from './scanning.js';
 import { submit } from './scheduling.js';
-import type { FullStatus, KvEntry, KvWatchEntry, PurgeResponse, QueuedIterator, BucketMethods } from './types.js';
+import type { BucketMethods, FullStatus, KvEntry, KvWatchEntry, PurgeResponse, QueuedIterator } from './types.js';
 import { WatchRequests } from './watch-requests.js';
 import { beginWatch, type ReceivedChange, resumeWatch, watched } from './watching.js';
 

@@ -8,7 +8,7 @@ import { isDenied, isStoreError, refused } from './errors.js';
 import { NoopKvCodecs, validateBucket } from './keys.js';
 import { checked, knownKvOptions, type OptionsOfCall } from './options.js';
 import { Requester } from './requester.js';
-import type { JetStreamClient, KV, KvStatus, Lister, NatsConnection, BucketMethods } from './types.js';
+import type { BucketMethods, JetStreamClient, KV, KvStatus, Lister, NatsConnection } from './types.js';
 
 /** Throws for a wrong name or option. */
 function checkedBucket(givenName: string, given: BucketOptions): { name: string; options: BucketOptions } {

@@ -13,8 +13,8 @@ import {
   type ResetReason,
   removedBucketsOf,
 } from '../../protocol/wire/index.js';
-import type { WatchQuery } from './watch-source.js';
 import { headOf, type Identity } from './resume-token.js';
+import type { WatchQuery } from './watch-source.js';
 
 export type Presented = Pick<WatchQuery, 'bucket' | 'selection'> & { readonly since: string };
 

@@ -404,6 +404,7 @@ export async function episodes(stage: Stage): Promise<void> {
   await refusedRepeat(stage);
   await copiesAtOneNode(stage);
   await unseenGrant(stage, sdk);
-  await lostPage(stage, sdk);
   await lostPoll(stage, sdk);
+  // This comes last, because the episode before it needs a client that has never had a heartbeat.
+  await lostPage(stage, sdk);
 }

@@ -143,7 +143,7 @@ export function differences(
   return why === undefined ? found : [...found, why];
 }
 
-/** Replicas and placement say where data is to be kept, which is the administrator's choice for a bucket that exists. */
+/** The administrator chooses the replicas and placement of an existing bucket, so a request's values are ignored. */
 export const withoutPlacement = (config: StreamConfig): StreamConfig => ({
   ...config,
   num_replicas: null,

@@ -3,17 +3,14 @@
  * forced promotion make the sequence leap, and the lost revisions lie at the start of that gap. A bucket's head does not
  * tell a leap from a purge, and overwritten revisions leave a gap too, so a gap counts only with a sign of its cause.
  */
-import { emptyBytes } from '../../../base/index.js';
 import type { BucketHead, VersionPage } from '../../../protocol/wire/index.js';
 import { type OrderedReads, retainedVersions } from './ordered-reads.js';
-import type { OrderedBucket } from './version-requests.js';
+import { everyKey, type OrderedBucket } from './version-requests.js';
 
 /** A restore leaves out more revisions than this. */
 const minLeap = 500_000;
 /** A forced recovery leaves out more revisions than this, which writes alone do not. */
 const minRecoveryLeap = 2 ** 35;
-
-const everyKey = { prefix: emptyBytes, isExact: false };
 
 /** Reads nothing unless the head allows a leap after the revision. Rejects like `OrderedReads.read`. */
 export async function isLostRevision(

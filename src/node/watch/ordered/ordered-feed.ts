@@ -5,13 +5,13 @@
  * 1. The feed serves only a reader whose claim it has seen to be part of its own history.
  * 2. It stops when it cannot be sure to have every marker, or has lost the leader. Its readers then ask the leader.
  */
-import { type Clock, emptyBytes, pause, type Timer } from '../../../base/index.js';
+import { type Clock, pause, type Timer } from '../../../base/index.js';
 import { hasNews, positionAfter, type VersionPage, type VersionPosition } from '../../../protocol/wire/index.js';
 import { VersionTail } from '../../../storage/state-machine/index.js';
 import { keptMs, maxUnusedResponses } from '../feed-lifetime.js';
 import { isSelected, PrefixIndex, type Selection } from '../prefix-index.js';
 import type { HeldRequest } from '../read-admission.js';
-import { type OrderedBucket, retryMs, type VersionRequests } from './version-requests.js';
+import { everyKey, type OrderedBucket, retryMs, type VersionRequests } from './version-requests.js';
 
 export type OrderedFeedParts = {
   readonly clock: Clock;
@@ -24,7 +24,6 @@ export type OrderedFeedParts = {
 
 type Waiter = { readonly selection: Selection; readonly timer: Timer; readonly wake: (quiet: VersionPosition) => void };
 
-const everything: Selection = { prefix: emptyBytes, isExact: false };
 /** Short, because a leader that is cut off shows only when a poll times out. */
 const pollMs = 1000;
 const maxSilenceMs = 1000;
@@ -128,7 +127,7 @@ export class OrderedFeed {
     };
     while (counts()) {
       const query = { ...positionAfter(this.last), retainedUpTo: 0, isNewestOnly: false, withoutValues: false };
-      const page = await requests.ask(bucket, everything, { ...query, maxCount: pageLimits.maxCount }, pollMs, hear);
+      const page = await requests.ask(bucket, everyKey, { ...query, maxCount: pageLimits.maxCount }, pollMs, hear);
       if (page !== undefined) hear(page);
       else if (!counts()) return;
       else if (clock.nowMs() - heardMs > pollMs + maxSilenceMs) this.stop();

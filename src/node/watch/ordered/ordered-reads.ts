@@ -2,12 +2,12 @@
  * Reads ordered buckets for this node's watchers and JetStream clients: from the bucket's feed where it reaches, and
  * otherwise from the leader.
  */
-import { type BucketId, emptyBytes, type ShardId } from '../../../base/index.js';
+import type { BucketId, ShardId } from '../../../base/index.js';
 import { noClaim, positionAfter, type VersionPage, type VersionQuery } from '../../../protocol/wire/index.js';
 import type { Selection } from '../prefix-index.js';
 import { backfillKind, type ReadAdmission } from '../read-admission.js';
 import { OrderedFeed } from './ordered-feed.js';
-import { type OrderedBucket, VersionRequests, type VersionRequestsParts } from './version-requests.js';
+import { everyKey, type OrderedBucket, VersionRequests, type VersionRequestsParts } from './version-requests.js';
 
 /** A query for all retained versions, from which others are derived. */
 export const retainedVersions: VersionQuery = {
@@ -48,7 +48,7 @@ export class OrderedReads {
   /** A linearizable read of one page of the retained versions after a revision, without their values. */
   outline(bucket: OrderedBucket, after: number): Promise<VersionPage> {
     const query = { ...retainedVersions, after, withoutValues: true };
-    return this.read(bucket, { prefix: emptyBytes, isExact: false }, query, outlineTimeoutMs);
+    return this.read(bucket, everyKey, query, outlineTimeoutMs);
   }
 
   /** The next page of a reader that follows the bucket. It may have values even if the query wants none. */

@@ -1,6 +1,7 @@
 /** Sends requests for the versions of an ordered bucket to the leader of its shard. */
 import {
   type Clock,
+  emptyBytes,
   type NodeId,
   orderedPrefix,
   pause,
@@ -26,6 +27,8 @@ export type VersionRequestsParts = {
   /** Throws if the bucket was removed, or this node is stopping. */
   readonly check: (bucket: MapBucket) => void;
 };
+
+export const everyKey: Selection = { prefix: emptyBytes, isExact: false };
 
 export const retryMs = 25;
 /** No cluster allows longer keys. A request that is too large to send would count as silence of the leader. */

@@ -9,6 +9,7 @@ import { packageRoot } from '../../src/base/index.js';
 import {
   connect,
   connectForChanges,
+  findClusterNames,
   findServingClusters,
   openJetStream,
   readChanges,
@@ -51,6 +52,7 @@ const thisBuild: KvctlProgram = (args, io) =>
     readChanges,
     readJetStream,
     openJetStream,
+    findClusterNames,
     findServingClusters,
   });
 

@@ -99,7 +99,7 @@ t.test('a configuration that is merely in the working directory selects no serve
     const options = { cwd, env: { NATS_URL: '' } };
     const { code, stderr } = await runProgram(kvctlPath, ['-t', '300ms', 'put', 'k', 'v'], options);
     t.equal(code, 2);
-    t.match(stderr, /^kvctl: CONFIG: which cluster\? .*\n$/);
+    t.match(stderr, /^kvctl: CONFIG: no cluster found .*\n$/);
     t.equal(connections, 0);
     await runProgram(kvctlPath, ['-t', '300ms', '-c', 'cluster.config.json', 'put', 'k', 'v'], options);
     t.ok(await until('kvctl has connected', () => connections > 0), 'one that is named does');

@@ -28,6 +28,17 @@ export async function findCluster(
   name: string | undefined,
   isClosed = (): boolean => false,
 ): Promise<FoundCluster> {
+  return oneOf(await findClusters(bus, clock, timeoutMs, name, isClosed)) as FoundCluster;
+}
+
+/** Returns the response of each node that matches `name`, at least one. Rejects with UNREACHABLE like `findCluster`. */
+export async function findClusters(
+  bus: Bus,
+  clock: Clock,
+  timeoutMs: number,
+  name: string | undefined,
+  isClosed = (): boolean => false,
+): Promise<readonly FoundCluster[]> {
   const checkOpen = (): void => {
     if (isClosed()) throw new RingraftError('CLOSED', 'the client is closed');
   };
@@ -43,8 +54,8 @@ export async function findCluster(
     });
     checkOpen();
     if (responses.includes(null)) silentServers++;
-    const found = oneOf(responses.filter((one) => one !== null).filter(({ cluster }) => cluster === (name ?? cluster)));
-    if (found !== undefined) return found;
+    const found = responses.filter((one) => one !== null).filter(({ cluster }) => cluster === (name ?? cluster));
+    if (found.length > 0) return found;
     if (silentServers >= maxSilentServers || clock.nowMs() + pauseMs >= deadlineMs) throw nobodyThere(name);
     await pause(clock, pauseMs);
   }

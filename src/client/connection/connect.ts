@@ -18,6 +18,7 @@ import {
   type ChangeReader,
   connectRequests,
   findCluster,
+  findClusters,
   type SiteReader,
   type Watched,
   Watcher,
@@ -76,6 +77,13 @@ export async function connect(request: ConnectRequest): Promise<RingraftClient> 
 export async function findServingClusters(request: ConnectRequest, waitMs: number): Promise<readonly string[]> {
   const bus = await connectNats(natsOptions(request), ['client']);
   return askManagers(bus, systemClock, request.cluster, waitMs).finally(() => bus.close());
+}
+
+/** Returns the sorted names of the clusters on the servers. An application's permissions suffice. */
+export async function findClusterNames(request: Omit<ConnectRequest, 'cluster'>): Promise<readonly string[]> {
+  const bus = await connectNats(natsOptions(request), ['client']);
+  const found = await findClusters(bus, systemClock, request.timeoutMs, undefined).finally(() => bus.close());
+  return [...new Set(found.map(({ cluster }) => cluster))].sort();
 }
 
 export type ReadingOptions = {

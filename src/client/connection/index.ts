@@ -8,6 +8,7 @@ export {
   checkCredentials,
   connect,
   connectForChanges,
+  findClusterNames,
   findServingClusters,
   openJetStream,
   type ReadingOptions,

@@ -7,6 +7,7 @@ import { packageRoot } from '../../base/index.js';
 import {
   connect,
   connectForChanges,
+  findClusterNames,
   findServingClusters,
   openJetStream,
   readChanges,
@@ -66,6 +67,7 @@ async function main(): Promise<void> {
     readChanges,
     readJetStream,
     openJetStream,
+    findClusterNames,
     findServingClusters,
   };
   process.exitCode = await run(process.argv.slice(2), io, {

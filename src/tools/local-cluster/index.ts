@@ -32,4 +32,12 @@ export {
 } from './restart.js';
 export { type Backend, backends, type LocalNode, type LocalState, readState, serversOf, serverText } from './state.js';
 export { withStartLock } from './state-lock.js';
+export {
+  defaultConfigName,
+  isSecuredDirectory,
+  type StateSearch,
+  searchedText,
+  searchStateDirectory,
+  stateDirectoryName,
+} from './state-search.js';
 export { killLocalCluster, type StartOptions, startLocalCluster, stopLocalCluster } from './supervisor.js';

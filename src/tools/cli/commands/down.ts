@@ -1,5 +1,5 @@
 /** kvctl down: stops the local cluster. */
-import { stopLocalCluster } from '../../local-cluster/index.js';
+import { searchedText, stopLocalCluster } from '../../local-cluster/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import type { Command } from '../frame/command.js';
 
@@ -9,7 +9,12 @@ export const down: Command = {
   async run(context) {
     const { io, stateDirectory } = context;
     const stopped = await stopLocalCluster(stateDirectory, context);
-    io.err.write(stopped === 0 ? 'nothing was running\n' : `stopped ${stopped} processes\n`);
+    const where = stateDirectory === context.ownStateDirectory ? '' : ` of the local cluster in ${stateDirectory}`;
+    io.err.write(
+      stopped === 0
+        ? `no local cluster is running (${searchedText(context.stateSearch)})\n`
+        : `stopped ${stopped} ${stopped === 1 ? 'process' : 'processes'}${where}\n`,
+    );
     return exitCodes.ok;
   },
 };

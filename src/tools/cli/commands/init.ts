@@ -297,7 +297,8 @@ export const init: Command = {
         '$0 init --secure secure --add-app "web:carts.web.>"',
         'add an application limited to the key prefix "web."',
       ),
-  async run(context, args) {
+  async run(given, args) {
+    const context = given.withoutSearch();
     const directory = optionalText(args, 'secure');
     if (directory === undefined) {
       const idle = ['app', 'bucketKind', 'buckets', 'refresh', ...changes].find((name) => args[name] !== undefined);

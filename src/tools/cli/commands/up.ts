@@ -290,7 +290,8 @@ export const up: Command = {
       .example('$0 up', 'start three nodes in the background, or the stopped nodes of a running cluster')
       .example('$0 up --nodes 5 --shards 64 --fresh', 'start a larger, empty cluster')
       .example('$0 up --topology clustered --nodes 5', 'start a cluster for partition tests'),
-  async run(context, args) {
+  async run(given, args) {
+    const context = given.withoutSearch();
     const { io, stateDirectory } = context;
     const wanted = wantedBy(context, args);
     const state = await startAlone(context, args, wanted);

@@ -1,6 +1,6 @@
 /** The context passed to every command: the resolved global options and the connection to the cluster. */
 import { existsSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import {
   type Clock,
   isRingraftError,
@@ -24,12 +24,18 @@ import type { Consistency, KeyClient, RingraftClient } from '../../../client/cor
 import { type ClusterConfig, loadConfig } from '../../../protocol/config/index.js';
 import { mapSubject } from '../../../protocol/wire/index.js';
 import {
+  defaultConfigName,
   effectiveConfigOf,
+  isSecuredDirectory,
   type LocalProcesses,
   type LocalState,
   localConfig,
   readState,
+  type StateSearch,
+  searchedText,
+  searchStateDirectory,
   serversOf,
+  stateDirectoryName,
   systemProcesses,
 } from '../../local-cluster/index.js';
 import { type Io, inLines } from '../../terminal/index.js';
@@ -61,6 +67,8 @@ export type Dependencies = {
   /** For a user that NATS denies `connect`. Without it, every command needs an administrator. */
   connectApplication?(request: ConnectRequest): Promise<ApplicationConnection>;
   findServingClusters?(request: ConnectRequest, waitMs: number): Promise<readonly string[]>;
+  /** The names of the clusters on the servers, at least one. Without it, a command needs the cluster's name. */
+  findClusterNames?(request: Omit<ConnectRequest, 'cluster'>): Promise<readonly string[]>;
   /** Reads every key of a JetStream key-value bucket. */
   readJetStream(request: Omit<ConnectRequest, 'cluster'>, bucket: string): AsyncIterable<JetStreamEntry>;
   openJetStream(request: Omit<ConnectRequest, 'cluster'>, address: StreamAddress): Promise<JetStreamStream>;
@@ -82,10 +90,9 @@ export type Dependencies = {
   readonly processes?: LocalProcesses;
 };
 
-/** The cluster to connect to, and its servers. */
-type Target = Omit<ConnectRequest, 'timeoutMs'>;
+/** The servers to connect to. `cluster` is undefined if the servers must be asked for the name. */
+type Target = Pick<ConnectRequest, 'config' | 'servers'> & { readonly cluster: string | undefined };
 
-const defaultConfig = 'cluster.config.json';
 export const defaultTimeout = '5s';
 const defaultStallTimeoutMs = 30_000;
 
@@ -94,6 +101,8 @@ const longMs = 3_600_000;
 export class Context {
   private client: RingraftClient | undefined;
   private application: ApplicationConnection | undefined;
+  private search: StateSearch | undefined;
+  private discoveredCluster: string | undefined;
 
   constructor(
     readonly io: Io,
@@ -114,7 +123,7 @@ export class Context {
    * every command.
    */
   warnOfBucketOption(): void {
-    if (this.isTyped('bucket')) this.warn('--bucket has no effect: this command is about all buckets');
+    if (this.isTyped('bucket')) this.warn('--bucket has no effect: this command applies to all buckets');
   }
 
   warn(message: string): void {
@@ -134,12 +143,41 @@ export class Context {
   }
 
   get configPath(): string {
-    return resolve(this.args.config ?? defaultConfig);
+    return resolve(this.args.config ?? defaultConfigName);
   }
 
-  /** The directory with the state of the local cluster. By default it is next to the configuration file. */
+  /** The directory with the state of the local cluster. It may belong to a parent of the working directory. */
   get stateDirectory(): string {
-    return resolve(this.args.stateDir ?? `${dirname(this.configPath)}/.ringraft`);
+    return this.stateSearch.directory;
+  }
+
+  /** The state directory without any search: `--state-dir`, or the one next to the configuration file. */
+  get ownStateDirectory(): string {
+    return resolve(this.args.stateDir ?? join(dirname(this.configPath), stateDirectoryName));
+  }
+
+  get stateSearch(): StateSearch {
+    this.search ??= this.searchState();
+    return this.search;
+  }
+
+  private searchState(): StateSearch {
+    const own = { directory: this.ownStateDirectory, lastSearched: dirname(this.ownStateDirectory) };
+    if (this.args.stateDir !== undefined) return own;
+    if (this.args.config === undefined) return searchStateDirectory(process.cwd());
+    // The logins of a secured local cluster are in a directory of their own, away from its state.
+    const logins = dirname(this.configPath);
+    if (!isSecuredDirectory(logins) || existsSync(own.directory)) return own;
+    const found = searchStateDirectory(process.cwd());
+    const state = readState(found.directory);
+    return state?.secureDirectory === logins && state.brokers.some(this.isRunning) ? found : own;
+  }
+
+  private readonly isRunning: LocalProcesses['isRunning'] = (target) => this.processes.isRunning(target);
+
+  /** Returns a context that ignores the local clusters of other directories, for a command that creates a cluster. */
+  withoutSearch(): Context {
+    return new Context(this.io, { ...this.args, stateDir: this.ownStateDirectory }, this.dependencies);
   }
 
   /**
@@ -154,7 +192,7 @@ export class Context {
       .filter((url) => url !== '');
     if (servers.length > 0) return servers;
     if (server !== undefined)
-      throw new RingraftError('BAD_REQUEST', '--server is empty: it takes the URL of a NATS server');
+      throw new RingraftError('BAD_REQUEST', '--server is empty: it must be the URL of a NATS server');
     return undefined;
   }
 
@@ -245,31 +283,53 @@ export class Context {
   private targetAt(servers: readonly string[], local: LocalState | undefined): Target {
     const isThere = this.args.config !== undefined || existsSync(this.configPath);
     const config = isThere ? loadConfig(this.configPath) : undefined;
-    const cluster = this.args.cluster ?? config?.cluster ?? local?.cluster;
-    if (cluster === undefined) {
-      throw new RingraftError('CONFIG', `which cluster? Give --cluster, or --config with its ${defaultConfig}`);
+    const cluster = this.args.cluster ?? config?.cluster;
+    if (local === undefined || !servers.every((url) => serversOf(local).includes(url))) {
+      return { config, servers, cluster: cluster ?? this.discoveredCluster };
     }
-    return { config, servers, cluster };
+    // The administrator's login goes only to the running local cluster, and never replaces a login of the user's choice.
+    const hasLogin = this.args.config !== undefined || config?.nats.tls !== undefined;
+    const login = hasLogin || !local.brokers.some(this.isRunning) ? undefined : localConfig(local);
+    return { config: login ?? config, servers, cluster: cluster ?? local.cluster };
+  }
+
+  /** The name of the cluster in this very directory. It is the default if the servers do not have exactly one cluster. */
+  private get ownClusterName(): string | undefined {
+    return readState(this.ownStateDirectory)?.cluster;
+  }
+
+  /** Asks the servers for the cluster's name only if no option or file gives it. */
+  private async connectRequest(): Promise<ConnectRequest> {
+    const { cluster, ...login } = this.target();
+    const request = { ...login, timeoutMs: this.timeoutMs };
+    if (cluster !== undefined) return { ...request, cluster };
+    const own = this.ownClusterName;
+    const names = await this.dependencies.findClusterNames?.(request).catch((error: unknown) => {
+      if (own !== undefined) return undefined;
+      throw isRingraftError(error) ? withAdviceIfDenied(error, 'name the cluster with --cluster') : error;
+    });
+    if (names !== undefined && names.length > 1 && !names.some((name) => name === own)) {
+      throw new RingraftError('CONFIG', `found several clusters: ${names.join(', ')}. Choose one with --cluster`);
+    }
+    this.discoveredCluster = names?.length === 1 ? names[0] : own;
+    return { ...request, cluster: this.cluster };
   }
 
   /**
    * Returns the local servers that are still running. Another program may have taken the port of one that has exited.
    */
   private runningServers(local: LocalState): readonly string[] {
-    const brokers = local.brokers.filter((broker) => this.processes.isRunning(broker));
+    const brokers = local.brokers.filter(this.isRunning);
     if (brokers.length > 0) return serversOf({ ...local, brokers });
-    const message =
-      'the local cluster does not run any more: `kvctl up` starts it again; or name another with --server';
+    const message = 'the local cluster is no longer running. Start it with `kvctl up`, or select another with --server';
     throw new RingraftError('UNREACHABLE', message);
   }
 
   private nothingNamed(): RingraftError {
-    const another = 'with --server and --cluster, or with --config';
-    if (existsSync(effectiveConfigOf(this.stateDirectory))) {
-      const message = `the local cluster is stopped: start it again with \`kvctl up\`, or name another ${another}`;
-      return new RingraftError('CONFIG', message);
-    }
-    return new RingraftError('CONFIG', `which cluster? Start one with \`kvctl up\`, or name one ${another}`);
+    const message = existsSync(effectiveConfigOf(this.stateDirectory))
+      ? 'the local cluster is stopped. Start it with `kvctl up`, or select another with --server or --config'
+      : `no cluster found (${searchedText(this.stateSearch)}). Start one with \`kvctl up\`, or select one with --server or --config`;
+    return new RingraftError('CONFIG', message);
   }
 
   /** The servers that kvctl connects to, and its configuration for them, if it has one. */
@@ -277,15 +337,23 @@ export class Context {
     return this.target();
   }
 
+  /** If only servers were given, the name is known once the command has connected. */
   get cluster(): string {
-    return this.target().cluster;
+    const cluster = this.target().cluster ?? this.ownClusterName;
+    if (cluster !== undefined) return cluster;
+    throw new RingraftError('CONFIG', 'the name of the cluster is required: give --cluster or --config');
+  }
+
+  /** For a command that needs the cluster's name before it connects. */
+  async findClusterName(): Promise<string> {
+    return (await this.connectRequest()).cluster;
   }
 
   /** The state of the local cluster, if that is the target of this command. */
   get local(): LocalState | undefined {
     const state = readState(this.stateDirectory);
     if (state === undefined) return undefined;
-    const { servers, cluster } = this.target();
+    const { servers, cluster = state.cluster } = this.target();
     return cluster === state.cluster && serversOf(state).some((url) => servers.includes(url)) ? state : undefined;
   }
 
@@ -298,7 +366,7 @@ export class Context {
   /** The client of a command that needs an administrator. */
   async connect(): Promise<RingraftClient> {
     try {
-      this.client ??= await this.dependencies.connect({ ...this.target(), timeoutMs: this.timeoutMs });
+      this.client ??= await this.dependencies.connect(await this.connectRequest());
       return this.client;
     } catch (error) {
       if (!this.isNoAdministrator(error)) throw error;
@@ -308,11 +376,13 @@ export class Context {
 
   /** The ids of the clusters with the target's name that show a majority within `waitMs`. */
   async servingClusters(waitMs: number): Promise<readonly string[]> {
-    return this.dependencies.findServingClusters?.({ ...this.target(), timeoutMs: this.timeoutMs }, waitMs) ?? [];
+    return this.dependencies.findServingClusters?.(await this.connectRequest(), waitMs) ?? [];
   }
 
   private isNoAdministrator(error: unknown): error is RingraftError {
-    return isRingraftError(error, 'DENIED') && error.fields.subject === mapSubject(this.cluster);
+    if (!isRingraftError(error, 'DENIED')) return false;
+    const { cluster } = this.target();
+    return cluster !== undefined && error.fields.subject === mapSubject(cluster);
   }
 
   /** Returns undefined if the user is an administrator. */
@@ -322,7 +392,7 @@ export class Context {
       await this.connect();
     } catch (error) {
       if (!this.isNoAdministrator(error) || this.dependencies.connectApplication === undefined) throw error;
-      this.application = await this.dependencies.connectApplication({ ...this.target(), timeoutMs: this.timeoutMs });
+      this.application = await this.dependencies.connectApplication(await this.connectRequest());
     }
     return this.application;
   }
@@ -345,12 +415,12 @@ export class Context {
   }
 
   /** Like `changes`, for any bucket. */
-  changesIn(watched: Watched, signal: AbortSignal, since?: string): AsyncIterable<ChangePage> {
-    const request = { ...this.target(), timeoutMs: this.timeoutMs };
+  async *changesIn(watched: Watched, signal: AbortSignal, since?: string): AsyncIterable<ChangePage> {
+    const request = await this.connectRequest();
     const onFailing = ({ code, message }: RingraftError): void => {
       this.io.err.write(`kvctl: ${code}: ${inLines(message)}; trying again\n`);
     };
-    return this.dependencies.readChanges(request, watched, since, { signal, onFailing });
+    yield* this.dependencies.readChanges(request, watched, since, { signal, onFailing });
   }
 
   /** The NATS settings that `--config` has under this name in `remotes`. */
@@ -382,7 +452,10 @@ export class Context {
     const { config, servers: own } = this.target();
     const remote = this.remote(from);
     if (from !== undefined && remote === undefined && !from.includes(':'))
-      throw new RingraftError('BAD_REQUEST', '--from is neither a NATS URL nor a name under "remotes" in --config');
+      throw new RingraftError(
+        'BAD_REQUEST',
+        '--from must be a NATS URL, or a name under "remotes" in the file of --config',
+      );
     const servers = [...(from === undefined ? own : (remote?.servers ?? from.split(',')))];
     const known = from === undefined ? config?.nats : remote;
     const login = credentialsFile === undefined ? known : { credentialsFile, ...(known?.tls && { tls: known.tls }) };

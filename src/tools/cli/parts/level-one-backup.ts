@@ -46,7 +46,8 @@ export async function levelOneConflict(context: Context, args: Arguments): Promi
 }
 
 export async function createAtLevelOne(context: Context, args: Arguments, rate: number | undefined): Promise<number> {
-  const { io, clock, signal, cluster } = context;
+  const { io, clock, signal } = context;
+  const cluster = await context.findClusterName();
   const directory = text(args, 'directory');
   const store = storageIn({ io }, args);
   await refusePlaintext({ store, allowsPlaintext: allowsPlaintext(args) });

@@ -10,7 +10,7 @@ export function requireLocal({ local, processes, stateDirectory }: Context, inst
     throw new RingraftError('BAD_REQUEST', `${message}: ${instead}`);
   }
   if (!local.brokers.some((broker) => processes.isRunning(broker))) {
-    throw new RingraftError('UNREACHABLE', 'the local cluster does not run any more: `kvctl up` starts it again');
+    throw new RingraftError('UNREACHABLE', 'the local cluster is no longer running. Start it with `kvctl up`');
   }
   return local;
 }

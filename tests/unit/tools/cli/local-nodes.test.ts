@@ -115,7 +115,7 @@ test('a cluster that is not local is refused, with what to do instead', async (t
   local.kill('nats-server');
   const gone = await local.run(['node', 'stop', 'n2']);
   t.is(gone.code, 1);
-  t.regex(gone.err, /`kvctl up` starts it again/);
+  t.regex(gone.err, /no longer running\. Start it with `kvctl up`/);
 });
 
 test('node add starts a node that joins, and records it', async (t) => {

@@ -55,7 +55,7 @@ test('with no local cluster and no named one, every command says what to do and 
       t.is(code, 2, `kvctl ${command}: ${err}`);
       t.is(
         err,
-        'kvctl: CONFIG: which cluster? Start one with `kvctl up`, or name one with --server and --cluster, or with --config\n',
+        `kvctl: CONFIG: no cluster found (looked in ${directory}). Start one with \`kvctl up\`, or select one with --server or --config\n`,
       );
       t.is(out.length, 0);
       t.deepEqual(requests, []);
@@ -68,12 +68,12 @@ test('a cluster name alone, or an empty NATS_URL, names no server; an empty --se
     for (const options of [{ env }, { env: { NATS_URL: '' } }, { env: { NATS_URL: ' ,' } }]) {
       const { code, err, requests } = await kvctl(['put', 'k', 'v', ...where], options);
       t.is(code, 2);
-      t.regex(err, /^kvctl: CONFIG: which cluster\?/);
+      t.regex(err, /^kvctl: CONFIG: no cluster found /);
       t.deepEqual(requests, []);
     }
     const empty = await kvctl(['put', 'k', 'v', ...where, '--server', ''], { env: { NATS_URL: 'nats://a:1' } });
     t.is(empty.code, 2);
-    t.is(empty.err, 'kvctl: BAD_REQUEST: --server is empty: it takes the URL of a NATS server\n');
+    t.is(empty.err, 'kvctl: BAD_REQUEST: --server is empty: it must be the URL of a NATS server\n');
     t.deepEqual(empty.requests, []);
   }));
 
@@ -83,7 +83,7 @@ test('a cluster that was stopped is named as such, with how to start it again', 
     writeFileSync(join(directory, 'cluster.config.json'), '{"cluster":"test","nodes":[{"id":"n1"}],"replication":1}');
     const { code, err, requests } = await kvctl(['put', 'k', 'v', '--state-dir', directory], { env });
     t.is(code, 2);
-    t.regex(err, /^kvctl: CONFIG: the local cluster is stopped: start it again with `kvctl up`, or name another .*\n$/);
+    t.regex(err, /^kvctl: CONFIG: the local cluster is stopped\. Start it with `kvctl up`, or select another .*\n$/);
     t.deepEqual(requests, []);
   }));
 
@@ -94,7 +94,7 @@ test('the ports of a local cluster whose processes died are no longer contacted'
   for (const argv of [['put', 'k', 'v'], ['status'], ['node', 'ls']]) {
     const { code, err, requests } = await local.run(argv);
     t.is(code, 1, argv.join(' '));
-    t.regex(err, /^kvctl: UNREACHABLE: the local cluster does not run any more: `kvctl up` starts it again;.*\n$/);
+    t.regex(err, /^kvctl: UNREACHABLE: the local cluster is no longer running\. Start it with `kvctl up`,.*\n$/);
     t.deepEqual(requests, []);
   }
   const named = await local.run(['put', 'k', 'v'], { env: { NATS_URL: 'nats://a:1' } });

@@ -51,12 +51,13 @@ export const archive: Command = {
   typedOnly: ['plaintext'],
   async run(context, args) {
     context.runAsService();
-    const { io, clock, signal, cluster } = context;
+    const { io, clock, signal } = context;
     const everyMs = parseDuration(text(args, 'every'));
     if (everyMs < minIntervalMs)
       throw new RingraftError('BAD_REQUEST', '--every is a second at least: writes wait each time');
     context.warnOfBucketOption();
     const client = await context.connect();
+    const { cluster } = context;
     const isJson = context.args.output === 'json';
     const sum = new Sum();
     const print = (words: string | undefined): void =>

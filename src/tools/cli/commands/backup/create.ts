@@ -45,7 +45,7 @@ export const create: Command = {
       .example('$0 backup create /backups -o json', 'print the backup id and size as JSON'),
   typedOnly: [...typedSalvage, 'plaintext'],
   async run(context, args) {
-    const { io, clock, signal, cluster } = context;
+    const { io, clock, signal } = context;
     const maxBytesPerSecond = rateIn(optionalText(args, 'rate'));
     context.warnOfBucketOption();
     let conflict: RingraftError | undefined;
@@ -56,6 +56,7 @@ export const create: Command = {
       context.warn('--consistency one has no effect beside ordinary backups: taking an ordinary one');
     }
     const client = await context.connect();
+    const { cluster } = context;
     const gauge = startGauge(io, 'backup', 'shards');
     const shownFromMs = clock.nowMs() + progressDelayMs;
     try {

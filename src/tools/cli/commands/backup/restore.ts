@@ -215,7 +215,8 @@ export const restore: Command = {
       prefix: prefix === undefined ? undefined : context.key(prefix),
     };
     const selector = optionalText(args, 'fromCluster');
-    const choice = await chooseCluster(store, { target: context.cluster, selector, backupId: id, bucket, atMs });
+    const target = await context.findClusterName();
+    const choice = await chooseCluster(store, { target, selector, backupId: id, bucket, atMs });
     if (choice.isInDoubt) {
       throw new RingraftError('CONFLICT', severalClustersMessage(choice, 'Nothing was restored. Choose a cluster'));
     }

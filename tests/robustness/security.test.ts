@@ -366,7 +366,7 @@ t.test('kvctl as an application says DENIED with exit code 7, and does not wait 
     t.match(stderr, "DENIED: NATS refuses this user the publish to _kv.main.map; this needs an administrator's login");
   }
   const foreign = await as('app-shop', '-t', '10m', 'get', 'k');
-  t.match(foreign, { code: 7, stderr: /DENIED: .* kv\.get\.default.*; -b NAME chooses another bucket/ });
+  t.match(foreign, { code: 7, stderr: /DENIED: .* kv\.get\.default.*; to use another bucket, pass -b NAME/ });
   const lost = join(directory, 'lost.config.json');
   writeFileSync(lost, readFileSync(configOf('admin'), 'utf8').replace('_INBOX.admin', '_INBOX.lost'));
   const { code, stderr } = await kvctl('-c', lost, '-t', '10m', 'get', 'k');

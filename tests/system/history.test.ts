@@ -48,6 +48,38 @@ t.test('a program reads versions as typed values', async (t) => {
   await store.close();
 });
 
+t.test('kvctl revert writes an older value again, and changes nothing if it cannot', async (t) => {
+  const notes = (...args: string[]) => cluster.kvctl(['-b', 'notes', ...args]);
+  const revisionOf = async (...args: string[]): Promise<string> =>
+    String(JSON.parse(await kvctl('-b', 'notes', ...args, '-o', 'json')).revision);
+  const bytes = await revisionOf('put', 'logo', 'ff00', '--value-encoding', 'hex');
+  await notes('put', 'logo', 'second');
+  const reverted = await revisionOf('revert', 'logo', bytes, '--ttl', '2d');
+  t.match(JSON.parse(await kvctl('-b', 'notes', 'get', 'logo', '-o', 'json')), {
+    valueB64: '/wA=',
+    revision: Number(reverted),
+  });
+  t.match(await kvctl('-b', 'notes', 'ttl', 'logo'), /^2 d\n$/);
+  const deletion = await revisionOf('del', 'logo');
+  t.match(await notes('revert', 'logo', deletion), { code: 3, stderr: /is a deletion, and has no value/ });
+  t.match(await notes('revert', 'logo', bytes), {
+    code: 3,
+    stderr: `not in its history. The revisions with a value are ${reverted}, `,
+  });
+  t.equal((await notes('exists', 'logo')).code, 3);
+  t.equal((await notes('revert', 'logo', reverted)).code, 0);
+  t.equal(await kvctl('-b', 'notes', 'get', 'logo', '--value-encoding', 'hex'), 'ff00\n');
+  t.match(await notes('revert', 'never', '1'), { code: 3, stderr: /no such key: never/ });
+
+  const light = String(JSON.parse(await kvctl('put', 'theme', 'light', '-o', 'json')).revision);
+  await kvctl('put', 'theme', 'dark');
+  t.match(await cluster.kvctl(['revert', 'theme', light]), {
+    code: 3,
+    stderr: /kvctl bucket config default --history N/,
+  });
+  t.equal(await kvctl('get', 'theme'), 'dark');
+});
+
 t.test('kvctl shows versions, reads one, and purges', async (t) => {
   for (const value of ['red', 'green', 'blue']) await kvctl('-b', 'notes', 'put', 'colour', value);
   await kvctl('-b', 'notes', 'del', 'colour');

@@ -22,6 +22,7 @@ const ofKeys: readonly Entry[] = [
   ['touch', async () => (await import('./commands/touch.js')).touch],
   ['ttl', async () => (await import('./commands/ttl.js')).ttl],
   ['history', async () => (await import('./commands/history.js')).history],
+  ['revert', async () => (await import('./commands/revert.js')).revert],
   ['mget', async () => (await import('./commands/mget.js')).mget],
   ['txn', async () => (await import('./commands/txn.js')).txn],
 ];
@@ -117,6 +118,11 @@ export const helpGroups: readonly HelpGroup[] = groups.map(([title, entries]) =>
 }));
 
 const catalogue: ReadonlyMap<string, Load> = new Map(groups.flatMap(([, entries]) => entries));
+
+const dataCommands = [...ofKeys, ...ofLists, ...ofLeases].map(([name]) => name).concat(described, 'bucket');
+
+/** Whether the arguments of this command and its subcommands are users' data, which may look like a request for help. */
+export const isDataCommand = (name: string): boolean => dataCommands.includes(name);
 
 export const isCommand = (word: string): boolean => catalogue.has(word) || otherNames.has(word);
 

@@ -3,9 +3,9 @@
  * with invalid arguments.
  */
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
-import { helpGroups, isCommand, loadCommands } from './catalogue.js';
-import { briefly, type Command, type Group, nameOf } from './frame/command.js';
-import { commandWord } from './frame/command-words.js';
+import { helpGroups, isCommand, isDataCommand, loadCommands } from './catalogue.js';
+import { briefly, type Command, type Group, nameOf, texts } from './frame/command.js';
+import { type CommandWord, commandWord, follow } from './frame/command-words.js';
 import {
   type CompletedArguments,
   completionOption,
@@ -19,21 +19,15 @@ import {
 import { Context, type Dependencies, type GlobalArguments } from './frame/context.js';
 import { reportFailure, UsageError } from './frame/failure.js';
 import { globalOptions } from './frame/global-options.js';
-import { hintFor, inOwnTerms, missingCommandMessage } from './frame/habits.js';
+import { inOwnTerms, misreadings } from './frame/habits.js';
 import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
+import { doubtAboutHelp } from './frame/help-requests.js';
 import { hideOperands, placeOfCommand, restoreIn, restoreOperand, restoreOperands } from './frame/operands.js';
-import { refuseUnclearVariables, withSpelledSwitches } from './frame/switches.js';
+import { refuseUnclearVariables, swallowedWords, withSpelledSwitches } from './frame/switches.js';
 import { overriddenSelectors, refuseLostValues, typedOptions } from './frame/typed-options.js';
 import { refuseUnknown } from './frame/unknown-command.js';
-import {
-  type Argv,
-  optionWithText,
-  parserRules,
-  type Shell,
-  takeFromEnvironment,
-  undeclaredOption,
-  yargsFor,
-} from './frame/yargs.js';
+import { usageError } from './frame/usage-errors.js';
+import { type Argv, optionWithText, parserRules, type Shell, takeFromEnvironment, yargsFor } from './frame/yargs.js';
 
 type Line = {
   readonly argv: readonly string[];
@@ -41,6 +35,10 @@ type Line = {
   readonly place: number;
   /** The command that the line names, or all commands if it names none. */
   readonly commands: readonly (Command | Group)[];
+  /** The command and subcommands that the line names. */
+  readonly path: readonly CommandWord[];
+  /** True if that command's arguments are keys, values or other data. */
+  readonly takesData: boolean;
   /** True if the shell is requesting completions for the line. */
   readonly isCompleting: boolean;
   /** The shell named in `kvctl completion SHELL`. */
@@ -50,11 +48,19 @@ type Line = {
   readonly operands: readonly string[];
 };
 
-/**
- * Returns whether the line names a command without subcommands, so that the remaining words are keys, values or names.
- */
-const takesText = ([first, ...others]: readonly (Command | Group)[]): boolean =>
-  first !== undefined && others.length === 0 && !('commands' in first) && first.below === undefined;
+/** Finds the commands that the line names from `place` on, and the index after the last. Options may stand between them. */
+function pathAt(
+  argv: readonly string[],
+  place: number,
+  commands: readonly (Command | Group)[],
+): { readonly path: readonly CommandWord[]; readonly end: number } {
+  const places = [place, place + 1 + placeOfCommand(argv.slice(place + 1))];
+  const { path } = follow(
+    places.flatMap((at) => argv[at] ?? []),
+    commands,
+  );
+  return { path, end: (places[path.length - 1] ?? argv.length) + 1 };
+}
 
 async function readLine(given: readonly string[]): Promise<Line> {
   const { argv: typed, shell } = withoutShell(given);
@@ -63,10 +69,12 @@ async function readLine(given: readonly string[]): Promise<Line> {
   const place = placeOfCommand(argv);
   // A word that is being completed may still become the name of another command, so load all commands.
   const commands = await loadCommands(isCompleting && place === argv.length - 1 ? undefined : argv[place]);
+  const { path, end } = pathAt(argv, place, commands);
+  const takesData = isDataCommand(path[0]?.names[0] ?? '') && path.at(-1)?.usage !== '';
   const { visible, operands } = isCompleting
     ? { visible: argv, operands: [] }
-    : hideOperands(argv, takesText(commands) ? place + 2 : argv.length);
-  return { argv, place, commands, isCompleting, shell, visible, operands };
+    : hideOperands(argv, takesData ? end : argv.length);
+  return { argv, place, commands, path, takesData, isCompleting, shell, visible, operands };
 }
 
 type Execute = (command: Command) => (raw: Record<string, unknown>) => Promise<void>;
@@ -96,7 +104,7 @@ function withCommands(
       handler: execute(command),
     });
   const addGroup = (outer: Argv, group: Group): Argv => {
-    const needed = `${group.name} needs a command: ${group.commands.map(nameOf).join(', ')}`;
+    const needed = `${group.name} requires a command: ${group.commands.map(nameOf).join(', ')}`;
     const builder = (inner: Argv): Argv => group.commands.reduce(add, withHelp(inner)).demandCommand(1, needed);
     return outer.command(group.name, described(group), builder);
   };
@@ -136,10 +144,11 @@ const exitCodesText =
 export async function run(given: readonly string[], streams: Io, dependencies: Dependencies): Promise<number> {
   const io = withGuardedTerminals(streams);
   const line = await readLine(given);
-  const { argv, place, commands, isCompleting, shell, visible, operands } = line;
+  const { argv, place, commands, path, takesData, isCompleting, shell, visible, operands } = line;
   let wantedNames: WantedNames | undefined;
   let exitCode: number = exitCodes.ok;
   let wantsJson = false;
+  const restored = (words: readonly unknown[]): string[] => words.map((word) => String(restoreOperand(word, operands)));
   const execute: Execute = (command) => async (raw) => {
     if (isCompleting) return;
     const args = restoreOperands(raw, operands);
@@ -156,6 +165,8 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     const context = new Context(io, { ...(args as unknown as GlobalArguments), typedNames }, dependencies);
     for (const name of overriddenSelectors(typed))
       context.warn(`--${name} is given more than once: only the last value is used`);
+    const swallowed = takesData ? swallowedWords(parser, visible) : [];
+    for (const warning of [...misreadings(argv, texts(args, 'words')[0]), ...swallowed]) context.warn(warning);
     try {
       exitCode = (await command.run(context, args)) ?? exitCodes.ok;
     } finally {
@@ -172,10 +183,10 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     wantedNames = names;
   });
   const parser = declared
-    .demandCommand(1, missingCommandMessage)
+    .demandCommand(1, 'a command is required. See kvctl --help')
     .strict()
     .middleware(({ _: words }) => {
-      const typed = words.map((word) => String(restoreOperand(word, operands)));
+      const typed = restored(words);
       if (!isCompleting && typed[0] !== completionWord) refuseUnknown(typed, commands);
     }, true)
     .version(dependencies.version)
@@ -186,22 +197,21 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     .exitProcess(false)
     .showHelpOnFail(false)
     .fail((message, error) => {
-      const lacksOperand = message?.startsWith('Not enough');
-      // yargs takes the word after an unknown option as its value, and then reports a missing argument instead.
-      const unknown = lacksOperand ? undeclaredOption(parser, visible) : undefined;
       if (!message) throw error;
-      const problem = unknown === undefined ? message : `Unknown argument: ${unknown}`;
-      const advice = lacksOperand && unknown === undefined ? ['--help behind the command shows what it takes'] : [];
-      const hint = hintFor(problem, visible);
-      if (error && hint === undefined && unknown === undefined) throw error;
-      throw new UsageError([restoreIn(problem, operands), ...advice, ...(hint === undefined ? [] : [hint])].join('; '));
+      throw new UsageError(restoreIn(usageError(message, { parser, visible, path }), operands));
     });
   try {
-    await parser.parseAsync([...visible], {}, (_error, _args, output) => {
-      if (!output) return;
-      const text = output.startsWith(title) ? withGroupedCommands(output, helpGroups) : output;
-      io.out.write(`${argv[place] === completionWord ? scriptFor(text) : text}\n`);
+    let output = '';
+    const parsed = await parser.parseAsync([...visible], {}, (_error, _args, printed) => {
+      output = printed;
     });
+    if (output) {
+      const isScript = argv[place] === completionWord;
+      const doubt = isCompleting || isScript ? undefined : doubtAboutHelp(line, restored(parsed._));
+      const text = output.startsWith(title) ? withGroupedCommands(output, helpGroups) : output;
+      io.out.write(`${isScript ? scriptFor(text) : text}\n`);
+      if (doubt !== undefined) throw new UsageError(doubt);
+    }
     if (wantedNames !== undefined) await writeNames(wantedNames, io, dependencies);
   } catch (error) {
     return reportFailure(error, io, wantsJson);

@@ -156,6 +156,7 @@ const otherDataCommands = {
   watch: 'prefix filter key since-file after-revision exec',
   lock: 'ttl wait',
   elect: 'ttl wait',
+  revert: 'ttl keep-ttl',
   'lease ls': '',
   'bucket info': '',
 };

@@ -33,10 +33,13 @@ export const cas: Command = {
     const byValue = optionalText(args, 'revision') === undefined && !flag(args, 'absent');
     const replacement = optionalText(args, 'new');
     if (byValue && replacement === undefined) {
-      throw new RingraftError('BAD_REQUEST', 'cas takes the expected value and the new one, or --revision or --absent');
+      throw new RingraftError(
+        'BAD_REQUEST',
+        'cas requires the expected value and the new value, or the new value with --revision or --absent',
+      );
     }
     if (!byValue && replacement !== undefined) {
-      throw new RingraftError('BAD_REQUEST', 'with --revision or --absent give only the new value');
+      throw new RingraftError('BAD_REQUEST', 'with --revision or --absent, cas takes only the key and the new value');
     }
     const first = context.value(text(args, 'value'));
     const value = replacement === undefined ? first : context.value(replacement);
@@ -49,8 +52,9 @@ export const cas: Command = {
     } catch (error) {
       if (!isRingraftError(error, 'CONFLICT')) throw error;
       const found = Number(error.fields.revision ?? 0);
-      const now = found === 0 ? 'there is no such key' : `it has revision ${found} now`;
-      throw new RingraftError('CONFLICT', `not replaced: ${now}`, { fields: error.fields, cause: error });
+      const state = byValue ? 'has another value' : flag(args, 'absent') ? 'already exists' : 'has changed';
+      const now = found === 0 ? 'does not exist' : `${state} (revision ${found})`;
+      throw new RingraftError('CONFLICT', `not written: the key ${now}`, { fields: error.fields, cause: error });
     }
   },
 };

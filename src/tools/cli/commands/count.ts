@@ -3,7 +3,7 @@ import { exitCodes, json, write } from '../../terminal/index.js';
 import type { Command } from '../frame/command.js';
 import { filterOption, withFilter } from '../parts/key-filter.js';
 import { prefixOf, withPrefix } from '../parts/prefix.js';
-import { warnOfPattern } from '../parts/prefix-hints.js';
+import { explainEmptyList } from '../parts/prefix-hints.js';
 import { availableOption, scanLevel } from '../parts/scan-level.js';
 import { boundsOf, withBounds } from '../parts/scan-range.js';
 import { snapshotOf, snapshotOption } from '../parts/scan-snapshot.js';
@@ -29,7 +29,7 @@ export const count: Command = advisedRead({
     };
     const client = await context.connectKeys();
     const keys = await client.count(context.args.bucket, { ...bounds, ...scanLevel(context, args) });
-    if (keys === 0) warnOfPattern(context, args);
+    if (keys === 0) await explainEmptyList(context, args);
     await write(context.io.out, context.args.output === 'json' ? json({ count: keys }) : `${keys}\n`);
     return exitCodes.ok;
   },

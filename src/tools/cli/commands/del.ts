@@ -1,8 +1,10 @@
 /** kvctl del: deletes keys, by name or by prefix. */
 import { RingraftError } from '../../../base/index.js';
-import { exitCodes, json, write } from '../../terminal/index.js';
+import { counted, shellWord, shortList } from '../../../base/text/index.js';
+import { exitCodes, inOneLine, json, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
+import { warnIfBucket } from '../parts/bucket-hints.js';
 import { keyFields, reportMissing, withRequestId, writeOptions } from '../parts/key-options.js';
 import { typedMerging, warnIfMissed, withMergingWrites, writtenFields } from '../parts/merging-options.js';
 import { removeBelow } from '../parts/removal.js';
@@ -17,35 +19,50 @@ async function removeOne(context: Context, args: Arguments, name: string): Promi
     await write(context.io.out, json({ ...keyFields(key), found, ...writtenFields(removed) }));
   }
   warnIfMissed(context, removed, 'stored on');
-  return found ? exitCodes.ok : reportMissing(context, name);
+  const exitCode = found ? exitCodes.ok : reportMissing(context, name);
+  if (!found) await warnIfBucket(context, name, 'a key');
+  return exitCode;
 }
 
 async function removeSeveral(context: Context, args: Arguments, names: readonly string[]): Promise<number> {
   refuseForSeveral(args, {
-    revision: '--revision is that of one key: remove it alone',
-    requestId: '--request-id names one write: remove one key with it',
+    revision: '--revision cannot be used with several keys. Delete one key at a time',
+    requestId: '--request-id cannot be used with several keys. Delete one key at a time',
   });
   const keys = names.map((name) => context.key(name));
   const client = await context.connectKeys();
   const settled = await client.deleteMany(context.args.bucket, keys, writeOptions(context, args));
-  return reportEach(context, { names, keys, settled }, (removed) => ({
+  const exitCode = await reportEach(context, { names, keys, settled }, (removed) => ({
     item: { found: removed.found, ...writtenFields(removed) },
     isMissing: !removed.found,
   }));
+  const deleted = names.filter((_, at) => settled[at]?.ok === true && settled[at].result.found);
+  const isBucketFirst = await warnIfBucket(context, names[0] as string, 'a key');
+  // In etcdctl two keys are a range, and in `nats kv` the first is the bucket.
+  if (deleted.length > 0 && (isBucketFirst || context.io.err.isTTY === true)) {
+    const list = inOneLine(shortList(deleted.map(shellWord)));
+    context.io.err.write(`deleted ${counted(deleted.length, 'key')} of bucket ${context.args.bucket}: ${list}\n`);
+  }
+  return exitCode;
 }
+
+const notWithPrefix = (option: string): string => `${option} cannot be combined with --prefix. Name the keys instead`;
 
 async function removePrefix(context: Context, args: Arguments, prefix: string): Promise<number> {
   refuseForSeveral(args, {
-    revision: '--revision is that of one key, not of a prefix',
-    requestId: '--request-id names one write, not all below a prefix',
-    field: '--field goes with keys: --prefix removes whole keys',
-    context: '--context is that of one key, not of a prefix',
+    revision: notWithPrefix('--revision'),
+    requestId: notWithPrefix('--request-id'),
+    field: notWithPrefix('--field'),
+    context: notWithPrefix('--context'),
   });
   if (flag(args, 'purge')) {
-    throw new RingraftError('BAD_REQUEST', '--purge goes with keys: below a prefix nobody finds those removed before');
+    throw new RingraftError('BAD_REQUEST', notWithPrefix('--purge'));
   }
   if (prefix === '') {
-    throw new RingraftError('BAD_REQUEST', '--prefix is empty, which is every key of the bucket: nothing is removed');
+    throw new RingraftError(
+      'BAD_REQUEST',
+      '--prefix must not be empty, so nothing was deleted. To delete a whole bucket, use kvctl bucket rm',
+    );
   }
   const options = writeOptions(context, args);
   return removeBelow(context, prefix, { isAgreed: flag(args, 'yes'), isDryRun: flag(args, 'dryRun'), options });
@@ -81,11 +98,12 @@ export const del: Command = {
     const prefix = optionalText(args, 'prefix');
     const [first] = names;
     if (prefix !== undefined && first !== undefined) {
-      throw new RingraftError('BAD_REQUEST', 'give keys, or --prefix, not both');
+      throw new RingraftError('BAD_REQUEST', 'keys cannot be combined with --prefix. Pass one or the other');
     }
     if (prefix !== undefined) return removePrefix(context, args, prefix);
-    if (first === undefined) throw new RingraftError('BAD_REQUEST', 'which keys? Name them, or give --prefix');
-    if (flag(args, 'dryRun')) throw new RingraftError('BAD_REQUEST', '--dry-run goes with --prefix');
+    if (first === undefined)
+      throw new RingraftError('BAD_REQUEST', 'del requires one or more keys, or --prefix PREFIX');
+    if (flag(args, 'dryRun')) throw new RingraftError('BAD_REQUEST', '--dry-run requires --prefix');
     return names.length === 1 ? removeOne(context, args, first) : removeSeveral(context, args, names);
   },
 };

@@ -27,13 +27,13 @@ export const elect: Command = {
     const value = optionalText(args, 'value');
     if (value === undefined) {
       for (const ignored of ['ttl', 'wait'].filter((option) => context.isTyped(option))) {
-        context.warn(`--${ignored} is for a candidate, and has no effect without a value`);
+        context.warn(`--${ignored} has no effect without a value, because elect then only prints the leader`);
       }
       const client = await context.connectKeys();
       const key = Buffer.from(leaderKey(name));
       const found = await client.get(context.args.bucket, key, { timeoutMs: context.timeoutMs });
       if (found === undefined) {
-        context.io.err.write(`kvctl: NOT_FOUND: nobody leads ${name}\n`);
+        context.io.err.write(`kvctl: NOT_FOUND: election ${name} has no leader\n`);
         return exitCodes.notFound;
       }
       await writeValue(context, key, found.value, { revision: found.revision });

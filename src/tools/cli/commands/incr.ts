@@ -10,7 +10,11 @@ import { shownValue } from '../parts/shown.js';
 function amountFrom(text: string | undefined): number {
   if (text === undefined) return 1;
   const amount = /^[+-]?\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
-  if (!Number.isSafeInteger(amount)) throw new RingraftError('BAD_REQUEST', `not a whole number within 2^53: ${text}`);
+  if (!Number.isSafeInteger(amount))
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `invalid increment ${JSON.stringify(text)}: must be an integer between -2^53 and 2^53`,
+    );
   return amount;
 }
 
@@ -27,9 +31,9 @@ async function withValue(context: Context, key: Buffer, refusal: unknown): Promi
   if (found === undefined || found.context !== undefined) return refusal;
   const value = shownValue(found.value);
   const reason = wholeNumber.test(value)
-    ? `the sum would be beyond 2^53: the value is ${value}`
-    : `the value is not a whole number: ${JSON.stringify(value)}`;
-  return new RingraftError('BAD_REQUEST', `nothing was added, ${reason}`, { cause: refusal });
+    ? `the result would be outside the range of -2^53 to 2^53; the value is ${value}`
+    : `the value is not an integer: ${JSON.stringify(value)}`;
+  return new RingraftError('BAD_REQUEST', `not incremented: ${reason}`, { cause: refusal });
 }
 
 export const incr: Command = {

@@ -1,12 +1,14 @@
 /** kvctl put: stores one or more key-value pairs. */
 import { RingraftError } from '../../../base/index.js';
-import { exitCodes } from '../../terminal/index.js';
+import { shellWord, shortList } from '../../../base/text/index.js';
+import { exitCodes, inOneLine } from '../../terminal/index.js';
 import { type Arguments, type Command, text, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
+import { warnIfBucket } from '../parts/bucket-hints.js';
 import { keepTtlOption, withRequestId, writeOptions } from '../parts/key-options.js';
 import { reportWritten, valueFor } from '../parts/key-writes.js';
 import { typedMerging, withMergingWrites, writtenFields } from '../parts/merging-options.js';
-import { redisSetOptions } from '../parts/redis-set.js';
+import { redisSetOptions, warnOfRedisOptions } from '../parts/redis-set.js';
 import { refuseForSeveral, reportEach, severalArguments, takingSeveral } from '../parts/several-keys.js';
 
 type Pair = readonly [name: string, value: string];
@@ -16,21 +18,22 @@ function pairsOf(words: readonly string[]): readonly Pair[] {
     const last = JSON.stringify(words.at(-1));
     throw new RingraftError(
       'BAD_REQUEST',
-      `${last} has no value: several keys are given each with its value, and a bucket with -b BUCKET`,
+      `key ${last} has no value. Quote a value that contains spaces, and name a bucket with -b BUCKET`,
     );
   }
   const pairs = words.flatMap((word, at): Pair[] => (at % 2 === 0 ? [[word, words[at + 1] as string]] : []));
   const names = pairs.map(([name]) => name);
   const twice = names.find((name, at) => names.indexOf(name) < at);
-  if (twice !== undefined) throw new RingraftError('BAD_REQUEST', `${JSON.stringify(twice)} is given two values`);
+  if (twice !== undefined)
+    throw new RingraftError('BAD_REQUEST', `key ${JSON.stringify(twice)} is given more than once`);
   return pairs;
 }
 
 async function putSeveral(context: Context, args: Arguments, words: readonly string[]): Promise<number> {
   const pairs = pairsOf(words);
   refuseForSeveral(args, {
-    fromFile: '--from-file is the value of one key: store it alone',
-    requestId: '--request-id names one write: store one key with it',
+    fromFile: '--from-file cannot be used with several keys. Put one key at a time',
+    requestId: '--request-id cannot be used with several keys. Put one key at a time',
   });
   const names = pairs.map(([name]) => name);
   const keys = names.map((name) => context.key(name));
@@ -38,6 +41,11 @@ async function putSeveral(context: Context, args: Arguments, words: readonly str
   const client = await context.connectKeys();
   const entries = keys.map((key, at) => [key, values[at] as Buffer] as const);
   const settled = await client.putMany(context.args.bucket, entries, writeOptions(context, args));
+  await warnIfBucket(context, names[0] as string, 'a key');
+  // An unquoted value of several words looks like several keys.
+  if (context.io.err.isTTY === true && settled.every(({ ok }) => ok)) {
+    context.io.err.write(`stored ${names.length} keys: ${inOneLine(shortList(names.map(shellWord)))}\n`);
+  }
   return reportEach(context, { names, keys, settled }, (written) => ({ item: writtenFields(written) }));
 }
 
@@ -72,6 +80,7 @@ export const put: Command = {
     const more = texts(args, 'more');
     const ofRedis = args._ === 'set' ? redisSetOptions(context, more) : undefined;
     if (ofRedis === undefined && more.length > 0) {
+      if (args._ !== 'set') warnOfRedisOptions(context, more);
       return putSeveral(context, args, [text(args, 'key'), text(args, 'value'), ...more]);
     }
     const key = context.key(text(args, 'key'));
@@ -79,6 +88,7 @@ export const put: Command = {
     const client = await context.connectKeys();
     const written = await client.put(context.args.bucket, key, value, { ...writeOptions(context, args), ...ofRedis });
     await reportWritten(context, key, written);
+    if (args.value !== undefined) await warnIfBucket(context, text(args, 'key'), 'a key');
     return exitCodes.ok;
   },
 };

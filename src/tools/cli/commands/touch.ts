@@ -25,7 +25,7 @@ export const touch: Command = {
   typedOnly: typedMerging,
   async run(context, args) {
     if (optionalText(args, 'ttl') === undefined && !flag(args, 'forever')) {
-      throw new RingraftError('BAD_REQUEST', 'touch takes --ttl or --forever');
+      throw new RingraftError('BAD_REQUEST', 'touch requires --ttl DURATION or --forever');
     }
     const key = context.key(text(args, 'key'));
     const { ttlMs, ...options } = writeOptions(context, args);

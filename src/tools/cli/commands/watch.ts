@@ -6,10 +6,11 @@ import { type ChangePage, type Watched, WatchPosition } from '../../../client/co
 import { exitCodes, inOneLine, write } from '../../terminal/index.js';
 import { type Arguments, type Command, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
+import { warnIfBucket } from '../parts/bucket-hints.js';
 import { runFor } from '../parts/change-command.js';
 import { changeLine, reportWatchEvent } from '../parts/change-output.js';
 import { filterOf, withFilter } from '../parts/key-filter.js';
-import { prefixOf, withPrefix } from '../parts/prefix.js';
+import { prefixArgument, prefixOf, withPrefix } from '../parts/prefix.js';
 import { warnOfPattern } from '../parts/prefix-hints.js';
 import { shownKey } from '../parts/shown.js';
 import { SinceFile } from '../parts/since-file.js';
@@ -67,6 +68,7 @@ async function run(context: Context, args: Arguments): Promise<number> {
   const revision = optionalText(args, 'afterRevision');
   const start = revision === undefined ? undefined : String(parseCount(revision, '--after-revision', 0));
   warnOfPattern(context, args);
+  await warnIfBucket(context, prefixArgument(args) ?? '', 'a prefix');
   let isCaughtUp = false;
   const position = new WatchPosition((await file?.read()) ?? start);
   for await (const received of context.changes(keys, position.nodeToken)) {

@@ -6,6 +6,8 @@ export type CommandWord = {
   readonly names: readonly string[];
   /** The names of the command's positional arguments. */
   readonly takes: readonly string[];
+  /** The positional arguments as the help shows them, such as `<key> [value]`. */
+  readonly usage: string;
   readonly below: readonly CommandWord[];
 };
 
@@ -15,13 +17,14 @@ function wordOfCommand(command: Command): CommandWord {
   return {
     names: [name, ...others.map((other) => other.split(' ', 1)[0] as string)],
     takes: taken.map((argument) => argument.replace(/[[\]<>.]/g, '')),
+    usage: taken.join(' '),
     below: (command.below ?? []).map(wordOfCommand),
   };
 }
 
 export const commandWord = (loaded: Command | Group): CommandWord =>
   'commands' in loaded
-    ? { names: [loaded.name], takes: [], below: loaded.commands.map(wordOfCommand) }
+    ? { names: [loaded.name], takes: [], usage: '', below: loaded.commands.map(wordOfCommand) }
     : wordOfCommand(loaded);
 
 export type Followed = {

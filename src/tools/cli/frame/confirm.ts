@@ -4,7 +4,8 @@ import type { Io } from '../../terminal/index.js';
 
 /** Returns whether the user confirms. Throws BAD_REQUEST, suggesting `--yes`, if standard input is not a terminal. */
 export async function confirmed(io: Io, question: string): Promise<boolean> {
-  if (io.in.isTTY !== true) throw new RingraftError('BAD_REQUEST', `${question} Nobody can be asked here: give --yes`);
+  if (io.in.isTTY !== true)
+    throw new RingraftError('BAD_REQUEST', `${question} Standard input is not a terminal, so pass --yes to confirm`);
   io.err.write(`${question} [y/N] `);
   const answer = await firstLine(io);
   return /^y(es)?$/i.test(answer.trim());

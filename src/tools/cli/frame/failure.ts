@@ -5,25 +5,27 @@ import { deniedBucketOf, withExplainedDenial } from './denials.js';
 
 export class UsageError extends Error {}
 
+export const unknownOutcome = 'outcome unknown: it may have taken effect, or may still do so';
+
 /**
  * For an unknown bucket, node or shard, suggests the command that lists the existing ones. An application that is denied
  * the bucket `default` has probably not named its own.
  */
 function adviceFor(error: RingraftError): string {
-  if (deniedBucketOf(error) === 'default') return '; -b NAME chooses another bucket';
+  if (deniedBucketOf(error) === 'default') return '; to use another bucket, pass -b NAME';
   // Nodes up to release 0.3 say what is missing only in the message.
   const kind = error.fields.missing ?? /^cluster \S+ has no (\w+) \S+$/.exec(error.message)?.[1];
-  return kind === 'bucket' || kind === 'node' || kind === 'shard' ? `; \`kvctl ${kind} ls\` lists those there are` : '';
+  return kind === 'bucket' || kind === 'node' || kind === 'shard' ? `; \`kvctl ${kind} ls\` lists the ${kind}s` : '';
 }
 
 const refusals: Readonly<Record<string, string>> = {
-  EACCES: 'this user may not',
-  EPERM: 'this user may not',
+  EACCES: 'permission denied',
+  EPERM: 'operation not permitted',
   EROFS: 'the file system is read-only',
-  ENOENT: 'there is no such file or directory',
-  ENOTDIR: 'a part of the path is no directory',
+  ENOENT: 'no such file or directory',
+  ENOTDIR: 'a part of the path is not a directory',
   EISDIR: 'it is a directory',
-  EMFILE: 'too many files are open (ulimit -n)',
+  EMFILE: 'too many open files; raise the limit with ulimit -n',
 };
 
 /** Describes a file system error of the operating system in plain words. Returns undefined for other errors. */
@@ -42,7 +44,7 @@ export function reportFailure(error: unknown, io: Io, wantsJson: boolean): numbe
     const message = withExplainedDenial(error);
     // With `isPartlyStored`, the failed step of an import certainly had no effect; `happened` is `unknown` only because
     // of the import's earlier writes.
-    const effect = error.fields.isPartlyStored === true ? 'what was stored stays' : 'it may have happened, or may yet';
+    const effect = error.fields.isPartlyStored === true ? 'the records stored so far remain' : unknownOutcome;
     const outcome = happened === 'unknown' ? ` (${effect})` : '';
     if (wantsJson) io.err.write(json({ error: { code, message, happened } }));
     else io.err.write(`kvctl: ${code}: ${inLines(message)}${outcome}${adviceFor(error)}\n`);
@@ -57,6 +59,8 @@ export function reportFailure(error: unknown, io: Io, wantsJson: boolean): numbe
     io.err.write(`kvctl: ${inLines(refusal)}\n`);
     return exitCodes.error;
   }
-  io.err.write(`kvctl: unexpected: ${inLines(String(error instanceof Error ? error.stack : error))}\n`);
+  io.err.write(
+    `kvctl: unexpected error, probably a bug: ${inLines(String(error instanceof Error ? error.stack : error))}\n`,
+  );
   return exitCodes.error;
 }

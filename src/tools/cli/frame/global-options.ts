@@ -24,7 +24,7 @@ export function globalOptions(parser: Argv): Argv {
     .option('cluster', {
       type: 'string',
       requiresArg: true,
-      describe: 'Cluster name [default: from the configuration]',
+      describe: 'Cluster name [default: from the configuration, or the only cluster on the server]',
     })
     .option('config', {
       alias: 'c',

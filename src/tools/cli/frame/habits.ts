@@ -2,7 +2,7 @@
  * Command lines as users of etcdctl, redis-cli and `nats kv` type them. A line is rewritten only if it would be a usage error
  * as it stands and its meaning is certain. Otherwise the usage error gets a hint.
  */
-import { isPlaceholder, placeOfCommand } from './operands.js';
+import { placeOfCommand } from './operands.js';
 
 /** The commands that only read, and take a prefix as their argument. */
 const listing = ['scan', 'ls', 'keys', 'count', 'watch'];
@@ -29,47 +29,84 @@ export function inOwnTerms(argv: readonly string[], isCommand: (word: string) =>
   return [...before, name, ...(hasSwitch ? withoutPrefixSwitch(after, options.indexOf('--prefix')) : after)];
 }
 
-/** What takes the place of the options of other tools. */
+const serverHint = 'To name a server, use --server nats://HOST:PORT';
+const loginHint = 'The login and the certificates are in the file that --config names';
+const jsonHint = 'Use -o json';
+const keysHint = 'To list keys, use kvctl keys PREFIX';
+
+/** What replaces the options of other tools. */
 const otherOptions: Readonly<Record<string, string>> = {
-  '--count-only': 'kvctl count PREFIX counts keys',
-  '--endpoints': '--server names the NATS servers',
-  '--from-key': 'kvctl scan --start KEY lists the keys from there on',
-  '--json': '-o json prints JSON',
-  '--keys-only': 'kvctl keys PREFIX lists keys without their values',
-  '--pattern': 'kvctl keys PREFIX lists keys',
+  '--cacert': loginHint,
+  '--count-only': 'To count keys, use kvctl count PREFIX',
+  '--creds': loginHint,
+  '--endpoints': serverHint,
+  '--from-key': 'To list the keys from a key on, use kvctl scan --start KEY',
+  '--host': serverHint,
+  '--json': jsonHint,
+  '--keys-only': 'To list keys without their values, use kvctl keys PREFIX',
+  '--password': loginHint,
+  '--pattern': keysHint,
+  '--port': serverHint,
   '--prev-kv': 'kvctl getdel KEY deletes a key and prints its value, and kvctl txn can read before it writes',
-  '--print-value-only': 'kvctl get prints only the value anyway',
-  '--raw': '-o raw prints plain output',
-  '--rev': 'kvctl get --revision N reads an older value, and kvctl watch --since-file FILE resumes',
-  '--scan': 'kvctl keys PREFIX lists keys',
-  '--write-out': '-o json prints JSON',
-  '-w': '-o json prints JSON',
+  '--print-value-only': 'Leave it out: kvctl get prints only the value',
+  '--raw': 'Use -o raw',
+  '--rev': 'kvctl get --revision N reads an older value, and kvctl watch --since-file FILE resumes a watch',
+  '--scan': keysHint,
+  '--user': loginHint,
+  '--write-out': jsonHint,
+  '-a': loginHint,
+  '-p': serverHint,
+  '-u': serverHint,
+  '-w': jsonHint,
 };
 
-const takesNoBucket = 'a bucket is named with -b BUCKET';
+const lookUp = (hints: Readonly<Record<string, string>>, name: string): string | undefined =>
+  Object.hasOwn(hints, name) ? hints[name] : undefined;
+
+const lockHint = 'Put the command after --, as in kvctl lock NAME -- ls -l';
+
+/** Returns what to type instead of an option that `command` does not have, or undefined if nothing is known. */
+export function hintForOption(option: string, command: string): string | undefined {
+  if (command === 'lock' && !option.startsWith('--')) return lockHint;
+  if (command === 'del' && ['-f', '--force'].includes(option)) return 'Leave it out, or use --yes with --prefix';
+  return lookUp(otherOptions, option);
+}
+
+const bucketHint = 'Name a bucket with -b BUCKET';
+
+const surplusHints: Readonly<Record<string, string>> = {
+  exists: 'exists takes one key. To read several, use mget',
+  get: `get takes one key. ${bucketHint}, read several keys with mget, and a range with scan --start A --end B`,
+  history: `history takes one key. ${bucketHint}`,
+  revert: `revert takes a key and a revision. ${bucketHint}`,
+  scan: `scan takes one prefix, and needs no cursor or MATCH. ${bucketHint}`,
+  status: 'status describes the cluster. For a bucket, use kvctl bucket info NAME',
+  watch: `watch takes one prefix. ${bucketHint}, and a command to run with --exec`,
+};
 
 /** For a command that got more arguments than it takes. */
-const surplusHints: Readonly<Record<string, string>> = {
-  get: `get takes one key: ${takesNoBucket}, mget reads several keys, and scan --start A --end B a range`,
-  history: `history takes one key: ${takesNoBucket}`,
-  watch: `watch takes one prefix: ${takesNoBucket}`,
-  exists: 'exists takes one key: mget reads several',
+export const hintForSurplus = (command: string): string | undefined => lookUp(surplusHints, command);
+
+export const hintForMissingArgument = (command: string): readonly string[] =>
+  command === 'add' ? ['To add a bucket, use kvctl bucket create NAME'] : [];
+
+export const hintForMissingValue = (option: string, command: string): string =>
+  option === 'prefix' ? `, as in kvctl ${command} --prefix PREFIX` : '';
+
+/** Options of redis-cli that mean something else in kvctl. In redis-cli they precede the command. */
+const falseFriends: Readonly<Record<string, string>> = {
+  '-p': `-p is read as --prefix, not as a port. ${serverHint}`,
+  '-n': `-n is read as --limit, not as a database. ${bucketHint}`,
 };
 
-/** yargs identifies a usage error only by its text, and takes this one from us. */
-export const missingCommandMessage = 'kvctl needs a command; see kvctl --help';
-
-/** Returns what to type instead, for a usage error of yargs about these words, or undefined if nothing is known. */
-export function hintFor(message: string, words: readonly string[]): string | undefined {
-  const command = words[placeOfCommand(words)] ?? '';
-  const unknown = /^Unknown arguments?: (.*)/.exec(message)?.[1]?.split(', ') ?? [];
-  const options = words.filter((word) => word.startsWith('-')).map((word) => word.split('=', 1)[0] as string);
-  const isRefused = (option: string): boolean =>
-    message === missingCommandMessage || unknown.includes(option.replace(/^-+/, ''));
-  const foreign = options.find((option) => Object.hasOwn(otherOptions, option) && isRefused(option));
-  if (foreign !== undefined) return otherOptions[foreign];
-  if (message.endsWith('following: prefix')) return `the prefix follows the option: kvctl ${command} --prefix PREFIX`;
-  if (command === 'add' && message.startsWith('Not enough')) return 'kvctl bucket create NAME adds a bucket';
-  const isSurplus = unknown.length > 0 && unknown.every((word) => words.includes(word) && !isPlaceholder(word));
-  return isSurplus && Object.hasOwn(surplusHints, command) ? surplusHints[command] : undefined;
+/** Returns warnings for a valid line that the user may have meant differently. `program` is the one that `lock` runs. */
+export function misreadings(argv: readonly string[], program: string | undefined): readonly string[] {
+  const place = placeOfCommand(argv);
+  const ofRedis = argv
+    .slice(0, place)
+    .flatMap((word, at) => (/^\d+$/.test(argv[at + 1] ?? '') ? (lookUp(falseFriends, word) ?? []) : []));
+  if (program === undefined || argv.includes('--')) return ofRedis;
+  const option = argv.slice(argv.indexOf(program, place + 2)).find((word) => /^--?[A-Za-z]\S*$/.test(word));
+  if (option === undefined) return ofRedis;
+  return [...ofRedis, `${option} is read as an option of kvctl, and is not passed to ${program}. ${lockHint}`];
 }

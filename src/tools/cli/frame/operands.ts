@@ -10,20 +10,31 @@ import { inKebabCase } from './yargs.js';
  */
 const operandMark = '\u0000operand';
 
-export const isPlaceholder = (word: string): boolean => word.startsWith(operandMark);
+/**
+ * Whether a word that begins with a dash cannot be an option: a lone dash, `- milk`, `-----BEGIN`, `-5s`, or several words
+ * such as `-Xmx1g -server`. yargs itself recognizes negative numbers.
+ */
+function isDashedText(word: string): boolean {
+  if (!word.startsWith('-') || /^-(\d+|\d*\.\d+)$/.test(word)) return false;
+  if (!/^--?[A-Za-z]/.test(word)) return true;
+  const hasAttachedValue = /^--?[\w-]+=|^-[A-Za-z]\W/.test(word);
+  return /\s/.test(word) && !hasAttachedValue;
+}
 
-/** Replaces operands with placeholders. `textFrom` is the index from which words are keys and values. */
+/**
+ * Replaces operands with placeholders. `argumentsFrom` is the index of the first word after the command's name, if the
+ * command's arguments are data.
+ */
 export function hideOperands(
   argv: readonly string[],
-  textFrom = argv.length,
+  argumentsFrom = argv.length,
 ): { visible: string[]; operands: readonly string[] } {
   const end = argv.includes('--') ? argv.indexOf('--') : argv.length;
   const operands: string[] = [];
   const hide = (operand: string): string => `${operandMark}${operands.push(operand) - 1}`;
   // yargs treats a final `help` as the help command, which would swallow a key or value.
-  const words = argv.slice(0, end).map((given, at) => (given === 'help' && at >= textFrom ? hide(given) : given));
-  // A lone dash means standard input or output.
-  const before = joinRepeated(words).map((given) => (given === '-' ? hide(given) : given));
+  const isText = (word: string, at: number): boolean => (word === 'help' && at >= argumentsFrom) || isDashedText(word);
+  const before = joinRepeated(argv.slice(0, end)).map((word, at) => (isText(word, at) ? hide(word) : word));
   return { visible: [...before, ...argv.slice(end + 1).map(hide)], operands };
 }
 
@@ -48,9 +59,11 @@ export const restoreOperand = (value: unknown, operands: readonly string[]): unk
     ? operands[Number(value.slice(operandMark.length))]
     : value;
 
-/** Restores the operands in an error message of yargs, such as one about unknown arguments. */
+/** Restores the operands in an error message of yargs, which prints some of them as JSON. */
 export const restoreIn = (message: string, operands: readonly string[]): string =>
-  message.replaceAll(new RegExp(`${operandMark}(\\d+)`, 'g'), (_, at: string) => operands[Number(at)] as string);
+  message
+    .replaceAll(JSON.stringify(operandMark).slice(1, -1), operandMark)
+    .replaceAll(new RegExp(`${operandMark}(\\d+)`, 'g'), (_, at: string) => operands[Number(at)] as string);
 
 export function restoreOperands(args: Record<string, unknown>, operands: readonly string[]): Record<string, unknown> {
   const restore = (value: unknown): unknown => restoreOperand(value, operands);

@@ -27,6 +27,17 @@ export function withSpelledSwitches(parser: Argv, argv: readonly string[]): read
   return plain.some((word, at) => word !== argv[at]) ? plain : undefined;
 }
 
+/** yargs reads `true` or `false` after a boolean option as its value, although it may be meant as a key or a value. */
+export function swallowedWords(parser: Argv, visible: readonly string[]): readonly string[] {
+  const switches = switchesOf(parser);
+  return visible.flatMap((option, at) => {
+    const next = visible[at + 1];
+    const isSwallowed = (next === 'true' || next === 'false') && /^-[^=]+$/.test(option);
+    if (!isSwallowed || !switches.includes(nameIn(option))) return [];
+    return [`"${next}" is read as the value of ${option}. Write ${option}=${next}, or put an argument after --`];
+  });
+}
+
 /** Rejects an environment variable whose value means neither on nor off. Such a value is still a string in `args`. */
 export function refuseUnclearVariables(parser: Argv, args: Arguments): void {
   for (const name of switchesOf(parser)) {

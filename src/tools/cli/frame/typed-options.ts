@@ -45,14 +45,14 @@ export function refuseLostValues(parser: Argv, typed: readonly TypedOption[], ar
     if (value === undefined) {
       // yargs would set the option to `false`, which would become a request id, a key or a path. `--announce` does
       // accept false.
-      if (name !== 'announce') throw new UsageError(`--no-${name} is no option: --${name} takes a value`);
+      if (name !== 'announce')
+        throw new UsageError(`unknown option --no-${name}: --${name} requires a value, and cannot be negated`);
     } else if (positionals.includes(name)) {
       // yargs uses `--key` as the positional argument `<key>`, but drops it if that argument is given too.
       const isTaken = args[name] === value || (Array.isArray(args[name]) && texts(args, name).includes(value));
-      if (!isTaken)
-        throw new UsageError(`--${name} is no option of this command: give ${JSON.stringify(value)} as an argument`);
+      if (!isTaken) throw new UsageError(`unknown option --${name}. Pass ${JSON.stringify(value)} as an argument`);
     } else if (name === 'filter' && hasSeveralValues(typed, name)) {
-      throw new UsageError(`--${name} is given more than once, and takes one value`);
+      throw new UsageError(`--${name} can be given only once. Separate several patterns with spaces`);
     }
   }
 }

@@ -6,6 +6,7 @@ import { UsageError } from './failure.js';
 
 /** Maps commands of etcdctl, redis-cli, `nats kv` and similar tools to their kvctl equivalents. */
 export const otherTools: Readonly<Record<string, string>> = {
+  alarm: 'status',
   auth: 'init --secure DIRECTORY',
   benchmark: 'bench',
   buckets: 'bucket ls',
@@ -22,10 +23,12 @@ export const otherTools: Readonly<Record<string, string>> = {
   expire: 'touch KEY --ttl 30s',
   flushdb: 'bucket rm',
   flushall: 'bucket rm',
+  getset: 'txn',
   health: 'status',
   hdel: 'del KEY --field FIELD, in a leaderless bucket of maps',
   hget: 'get KEY --field FIELD, in a leaderless bucket of maps',
   hgetall: 'get KEY, in a leaderless bucket of maps',
+  hincrby: 'incr KEY N --field FIELD, in a leaderless bucket of maps',
   hset: 'put KEY VALUE --field FIELD, in a leaderless bucket of maps',
   incrby: 'incr',
   info: 'status',
@@ -46,9 +49,11 @@ export const otherTools: Readonly<Record<string, string>> = {
   psubscribe: 'watch PREFIX',
   pttl: 'ttl KEY -o raw',
   purge: 'del KEY --purge',
+  rename: 'txn',
   restore: 'backup restore',
   sadd: 'add KEY MEMBER, in a leaderless bucket of sets',
   save: 'backup create',
+  rollback: 'revert KEY REVISION',
   setex: 'put KEY VALUE --ttl 30s',
   setnx: 'cas KEY VALUE --absent',
   shards: 'shard ls',
@@ -86,7 +91,7 @@ const notNeeded: Readonly<Record<string, string>> = {
   defrag: 'nodes reclaim disk space by themselves',
   kv: 'leave out "kv", and name the bucket with -b: kvctl get -b BUCKET KEY',
   select: 'every command names its bucket, with -b BUCKET or KVCTL_BUCKET',
-  version: 'kvctl --version prints the version, and takes no options',
+  version: 'use kvctl --version, without other options',
 };
 
 /** The minimum length for a prefix match. A shorter prefix matches too many commands. */
@@ -126,8 +131,8 @@ function refusal(words: readonly string[], at: number, known: readonly CommandWo
   if (ofOthers !== undefined) return `${unknown}; did you mean ${otherTools[ofOthers]}?`;
   if (guess !== undefined) return `${unknown}; did you mean ${path(guess)}?`;
   if (places.length > 0) return `${unknown}; did you mean ${places.join(' or ')}?`;
-  if (at === 0) return `${unknown}; kvctl --help lists those there are`;
-  return `${unknown}; ${before.join(' ')} has ${known.map(({ names }) => names[0]).join(', ')}`;
+  if (at === 0) return `${unknown}; kvctl --help lists the commands`;
+  return `${unknown}; ${before.join(' ')} has these commands: ${known.map(({ names }) => names[0]).join(', ')}`;
 }
 
 /** Throws a UsageError for the first unknown command name. `words` is the command line without its options. */

@@ -68,15 +68,26 @@ export function switchesOf(parser: Argv): readonly string[] {
 export const positionalsOf = (parser: Argv): readonly string[] =>
   (parser as unknown as Declared).getGroups()['Positionals:'] ?? [];
 
-/** Returns the first long option in `words` that the running command does not declare. */
+export const longOptionsOf = (parser: Argv): readonly string[] =>
+  Object.keys((parser as unknown as Declared).getOptions().key).filter(
+    (name) => name.length > 1 && !positionalsOf(parser).includes(name),
+  );
+
+/** Returns the first option in `words` that the running command does not declare, as typed but without `=VALUE`. */
 export function undeclaredOption(parser: Argv, words: readonly string[]): string | undefined {
   const { key, alias } = (parser as unknown as Declared).getOptions();
+  const names = [...Object.keys(key), ...Object.values(alias).flat()];
   const plain = (name: string): string => name.replaceAll('-', '').toLowerCase();
-  const declared = [...Object.keys(key), ...Object.values(alias).flat()]
-    .flatMap((name) => [name, `no${name}`])
-    .map(plain);
-  const names = words.flatMap((word) => /^--([^=]+)/.exec(word)?.[1] ?? []);
-  return names.find((name) => !declared.includes(plain(name)));
+  const declared = names.flatMap((name) => [name, `no${name}`]).map(plain);
+  const isUndeclared = (word: string): boolean => {
+    const long = /^--([^=]+)/.exec(word)?.[1];
+    if (long !== undefined) return !declared.includes(plain(long));
+    // Short options can be combined, and only the last one can have a value.
+    const letters = [...(/^-([A-Za-z]+)/.exec(word)?.[1] ?? '')];
+    const allowedAt = (at: number): readonly string[] => (at < letters.length - 1 ? switchesOf(parser) : names);
+    return letters.some((letter, at) => !allowedAt(at).includes(letter));
+  };
+  return words.find(isUndeclared)?.split('=', 1)[0];
 }
 
 /**

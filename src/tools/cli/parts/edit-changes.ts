@@ -11,12 +11,13 @@ function fromBase64(text: unknown, what: string): Buffer {
   const bytes = Buffer.from(String(text), 'base64');
   const unpadded = (base64: string): string => base64.replace(/={1,2}$/, '');
   if (typeof text === 'string' && unpadded(bytes.toString('base64')) === unpadded(text)) return bytes;
-  throw badRequest(`${what} is not base64`);
+  throw badRequest(`${what} is not valid base64`);
 }
 
 function checkedText(text: unknown): unknown {
   // A lone surrogate would be stored as U+FFFD.
-  if (typeof text === 'string' && /\p{Surrogate}/u.test(text)) throw badRequest('a change is not Unicode text');
+  if (typeof text === 'string' && /\p{Surrogate}/u.test(text))
+    throw badRequest('a change contains invalid Unicode (a lone surrogate). Pass binary data in base64');
   return text;
 }
 
@@ -31,20 +32,21 @@ function changeOf(given: unknown): unknown {
     if (name === 'members' && Array.isArray(value)) return [name, value.map(memberOf)];
     if (name !== 'fieldB64' && name !== 'valueB64') return [name, checkedText(value)];
     const plain = name.slice(0, -'B64'.length);
-    if (plain in given) throw badRequest(`"${plain}" and "${name}" exclude each other`);
+    if (plain in given) throw badRequest(`"${plain}" cannot be combined with "${name}"`);
     return [plain, fromBase64(value, `"${name}"`)];
   });
   return Object.fromEntries(fields);
 }
 
 export function changesIn(text: Buffer): readonly Change[] {
-  if (!isUtf8(text)) throw badRequest('the changes are not JSON: they are not UTF-8');
+  if (!isUtf8(text)) throw badRequest('the changes must be JSON in UTF-8');
   let list: unknown;
   try {
     list = JSON.parse(text.toString());
   } catch (error) {
-    throw badRequest(`the changes are not JSON: ${messageOf(error)}`);
+    throw badRequest(`the changes are not valid JSON: ${messageOf(error)}`);
   }
-  if (!Array.isArray(list)) throw badRequest('the changes are a JSON list, such as [{"op":"add","members":["a","b"]}]');
+  if (!Array.isArray(list))
+    throw badRequest('the changes must be a JSON array, such as [{"op":"add","members":["a","b"]}]');
   return list.map(changeOf) as Change[];
 }

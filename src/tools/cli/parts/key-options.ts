@@ -103,20 +103,21 @@ export function warnIfStale(context: Context, served: Served): void {
   const { maybeStale, consistency, stalenessMs } = served;
   // In a leaderless bucket nearly every read may be stale, so warn only about a missed quorum.
   if (served.context !== undefined) {
-    warnIfMissed(context, served, 'answered by');
+    warnIfMissed(context, served, 'read from');
     return;
   }
   if (!maybeStale || context.args.output === 'json') return;
   const age = stalenessMs === undefined ? '' : `, at most ${stalenessMs} ms old`;
-  context.io.err.write(`kvctl: possibly stale: read at level ${consistency}${age}\n`);
+  context.io.err.write(`kvctl: possibly stale: read with consistency ${consistency}${age}\n`);
 }
 
 export function reportMissing(context: Context, key: string): number {
   context.io.err.write(`kvctl: NOT_FOUND: no such key: ${inOneLine(key)}\n`);
   if (key.endsWith('*')) {
     context.io.err.write(
-      'kvctl: * is read as part of the key, not as a pattern: scan PREFIX lists keys, del --prefix PREFIX deletes them\n',
+      'kvctl: * is read as part of the key, not as a pattern. To list keys use scan PREFIX, and to delete them del --prefix PREFIX\n',
     );
   }
+  if (key === 'help') context.warn('help is read as a key. For the help of a command, use --help');
   return exitCodes.notFound;
 }

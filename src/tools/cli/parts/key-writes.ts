@@ -12,14 +12,22 @@ export async function valueFor(context: Context, args: Arguments): Promise<Buffe
   const file = optionalText(args, 'fromFile');
   const value = optionalText(args, 'value');
   if (file !== undefined && value !== undefined) {
-    throw new RingraftError('BAD_REQUEST', 'give the value, or --from-file, not both');
+    throw new RingraftError('BAD_REQUEST', 'a value cannot be combined with --from-file. Pass one or the other');
   }
   if (file !== undefined) {
     return readFile(file).catch((cause: unknown) => {
       throw new RingraftError('BAD_REQUEST', `cannot read ${file}: ${messageOf(cause)}`, { cause });
     });
   }
-  return value === undefined ? readAll(context.io.in) : context.value(value);
+  if (value !== undefined) return context.value(value);
+  const { in: input } = context.io;
+  if (input.isTTY === true)
+    context.warn('reading the value from standard input; end it with Ctrl-D, or cancel with Ctrl-C');
+  const bytes = await readAll(input);
+  // The command before a pipe may have failed, or the value may have been read as an option.
+  if (bytes.length === 0 && !context.signal.aborted)
+    context.warn('the value is empty, because standard input is empty');
+  return bytes;
 }
 
 export async function reportWritten(context: Context, key: Buffer, written: PutResult): Promise<void> {

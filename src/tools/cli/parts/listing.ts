@@ -91,7 +91,7 @@ export async function list(context: Context, args: Arguments, { keysOnly, output
   if (unsettled > 0 && output !== 'json') {
     const verb = unsettled === 1 ? 'has' : 'have';
     io.err.write(
-      `${counted(unsettled, 'key')} ${verb} several values side by side: \`kvctl get\` says how one takes their place\n`,
+      `${counted(unsettled, 'key')} ${verb} siblings (concurrent values); \`kvctl get KEY\` shows how to resolve them\n`,
     );
   }
   // The hint would lead a reader who has lost a snapshot to continue at another moment.

@@ -74,11 +74,11 @@ export const writtenWords = ({ revision, copies }: Partial<Merged> & { readonly 
 export function warnIfMissed(
   context: Context,
   { quorum, copies }: Partial<Merged>,
-  done: 'stored on' | 'answered by',
+  done: 'stored on' | 'read from',
 ): void {
   if (quorum !== 'missed' || context.args.output === 'json') return;
   context.io.err.write(
-    `kvctl: quorum missed: ${done} ${counted(copies ?? 0, 'node')}, too few of the key's own replicas\n`,
+    `kvctl: quorum missed: ${done} ${counted(copies ?? 0, 'node')}, because too few of the key's replicas responded. Check \`kvctl status\`, or use --strict to fail instead\n`,
   );
 }
 

@@ -2,11 +2,10 @@
  * Hints for arguments that other tools accept but kvctl reads as a literal prefix: glob patterns, a SCAN cursor, a
  * bucket name.
  */
-import { isRingraftError } from '../../../base/index.js';
 import { shellWord } from '../../../base/text/index.js';
 import type { Arguments } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { bucketFacts } from './bucket-facts.js';
+import { warnIfBucket } from './bucket-hints.js';
 import { prefixArgument } from './prefix.js';
 
 /** Returns the text before the first Redis or NATS wildcard, or undefined if the argument has none. */
@@ -17,8 +16,8 @@ function stemOf(context: Context, args: Arguments): string | undefined {
 }
 
 const patternWords = (args: Arguments, stem: string): string =>
-  `${shellWord(prefixArgument(args) ?? '')} is read as a prefix, not as a pattern: ` +
-  `${stem === '' ? 'leave it out for all keys' : `give ${shellWord(stem)}`}, or --prefix for keys that begin with these very characters`;
+  `${shellWord(prefixArgument(args) ?? '')} is read as a prefix, not as a pattern. ` +
+  `${stem === '' ? 'Leave it out to select all keys' : `Use ${shellWord(stem)} instead`}, or pass it as --prefix if it is meant literally`;
 
 /**
  * This is only a warning, because keys may really start with these characters, and a script may pass any text as a
@@ -30,20 +29,7 @@ export function warnOfPattern(context: Context, args: Arguments): void {
   context.io.err.write(`kvctl: ${patternWords(args, stem)}\n`);
   const argument = prefixArgument(args) ?? '';
   if (/(^|\.)\*\./.test(argument)) {
-    context.io.err.write(`kvctl: --filter ${shellWord(argument)} takes it as a NATS pattern\n`);
-  }
-}
-
-/**
- * Whether a bucket has this name. A failure to find out counts as no, so that it does not fail a listing that has
- * succeeded.
- */
-async function isBucket(context: Context, name: string): Promise<boolean> {
-  try {
-    return (await bucketFacts(context, name)).bucket !== undefined;
-  } catch (error) {
-    if (!isRingraftError(error)) throw error;
-    return false;
+    context.io.err.write(`kvctl: for a NATS pattern, use --filter ${shellWord(argument)}\n`);
   }
 }
 
@@ -52,13 +38,6 @@ export async function explainEmptyList(context: Context, args: Arguments): Promi
   const argument = prefixArgument(args);
   warnOfPattern(context, args);
   if (argument === '0') {
-    context.io.err.write('kvctl: 0 is read as a prefix, not as a cursor: leave it out for all keys\n');
-  } else if (
-    argument !== undefined &&
-    /^[\w-]+$/.test(argument) &&
-    !context.isTyped('bucket') &&
-    (await isBucket(context, argument))
-  ) {
-    context.io.err.write(`kvctl: ${argument} is read as a prefix: -b ${argument} lists that bucket\n`);
-  }
+    context.io.err.write('kvctl: 0 is read as a prefix, not as a cursor. Leave it out to select all keys\n');
+  } else if (argument !== undefined) await warnIfBucket(context, argument, 'a prefix');
 }

@@ -28,7 +28,7 @@ export function prefixOf(context: Context, args: Arguments): { readonly prefix?:
   const isTyped = option !== undefined && option !== context.io.env.KVCTL_PREFIX;
   if (behind !== undefined && isTyped && behind !== option) {
     const both = `${JSON.stringify(behind)} and --prefix ${JSON.stringify(option)}`;
-    throw new RingraftError('BAD_REQUEST', `two prefixes are given, ${both}: one of them`);
+    throw new RingraftError('BAD_REQUEST', `two prefixes are given, ${both}. Pass only one`);
   }
   const prefix = behind ?? option;
   return prefix === undefined ? {} : { prefix: context.key(prefix) };

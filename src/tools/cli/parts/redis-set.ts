@@ -27,7 +27,10 @@ const alternatives: ReadonlyMap<string, string> = new Map([
 const alsoKeys = ['nx', 'xx', 'get'];
 
 const refusal = (reason: string): RingraftError =>
-  new RingraftError('BAD_REQUEST', `${reason}. Nothing was stored; \`kvctl put\` takes all words as keys and values`);
+  new RingraftError(
+    'BAD_REQUEST',
+    `${reason}. Nothing was stored. To store these words as keys and values, use \`kvctl put\``,
+  );
 
 function isOption(word: string | undefined): boolean {
   const name = word?.toUpperCase() ?? '';
@@ -61,10 +64,16 @@ const arePairs = (words: readonly string[]): boolean =>
 function ttlMsOf(name: string, { unitMs, isAbsolute, what }: Expiry, given: string | undefined, nowMs: number): number {
   const ms = /^\d+$/.test(given ?? '') ? Number(given) * unitMs : 0;
   if (ms === 0 || !Number.isSafeInteger(ms)) {
-    throw refusal(`${name} takes a positive whole number of ${what}; --ttl takes a duration such as 90s or 1h`);
+    throw refusal(`${name} requires a positive integer number of ${what}; for a duration such as 90s or 1h, use --ttl`);
   }
-  if (isAbsolute && ms <= nowMs) throw refusal(`${name} ${given} is in the past; --ttl takes a duration from now`);
+  if (isAbsolute && ms <= nowMs) throw refusal(`${name} ${given} is in the past; for a duration from now, use --ttl`);
   return isAbsolute ? ms - nowMs : ms;
+}
+
+/** `put` stores the options of Redis as keys. `words` are those after the first value. */
+export function warnOfRedisOptions(context: Context, words: readonly string[]): void {
+  if (firstOptionIn(words) !== 0 || !isOptionList(words) || words.length % 2 === 1) return;
+  context.warn(`${words[0]} is stored as a key. Only \`kvctl set\` reads the options of Redis' SET; put has --ttl`);
 }
 
 /**
@@ -79,7 +88,7 @@ export function redisSetOptions(context: Context, words: readonly string[]): Wri
     return undefined;
   }
   if (first > 0)
-    throw refusal(`${words[first]} is an option of Redis' SET, which has one key; --ttl applies to several`);
+    throw refusal(`${words[first]} is an option of Redis' SET, and requires a single key; for several keys, use --ttl`);
   let options: WriteOptions = {};
   const rest = [...words];
   for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
@@ -93,17 +102,17 @@ export function redisSetOptions(context: Context, words: readonly string[]): Wri
       const instead = alternatives.get(name);
       throw refusal(
         instead === undefined
-          ? `${JSON.stringify(word)} is no option of Redis' SET; --ttl applies to several keys`
+          ? `${JSON.stringify(word)} is not an option of Redis' SET; for a TTL on several keys, use --ttl`
           : `${name} of Redis' SET is not supported: use ${instead}`,
       );
     } else if (options.ttlMs !== undefined || context.isTyped('ttl')) {
-      throw refusal(`${name} is a second time to live: give one of EX, PX, EXAT, PXAT and --ttl`);
+      throw refusal(`${name} sets a second TTL: use only one of EX, PX, EXAT, PXAT and --ttl`);
     } else {
       options = { ...options, ttlMs: ttlMsOf(name, expiry, rest.shift(), context.clock.wallMs()) };
     }
   }
   if (options.keepTtl === true && options.ttlMs !== undefined) {
-    throw refusal('KEEPTTL excludes an expiry, as in Redis; --keep-ttl with --ttl gives a TTL only to a new key');
+    throw refusal('KEEPTTL cannot be combined with an expiry; to give only a new key a TTL, use --keep-ttl with --ttl');
   }
   return options;
 }

@@ -15,7 +15,7 @@ export const availableOption = {
 export function scanLevel(context: Context, args: Arguments): ScanOptions {
   const { consistency } = context.args;
   if (consistency !== undefined && consistency !== 'linearizable' && consistency !== 'one') {
-    throw new RingraftError('BAD_REQUEST', `a scan is linearizable or of level one, not ${consistency}`);
+    throw new RingraftError('BAD_REQUEST', `--consistency must be linearizable or one for a scan, not ${consistency}`);
   }
   return {
     timeoutMs: context.timeoutMs,
@@ -23,7 +23,7 @@ export function scanLevel(context: Context, args: Arguments): ScanOptions {
     ...(consistency === undefined ? {} : { consistency }),
     ...availableOf(args),
     onLevel: (level) => {
-      if (level === 'one') context.io.err.write('kvctl: possibly stale: read at level one\n');
+      if (level === 'one') context.io.err.write('kvctl: possibly stale: read with consistency one\n');
     },
   };
 }

@@ -5,6 +5,7 @@ import type { Settled } from '../../../client/core/index.js';
 import { exitCodeOf, exitCodes, inOneLine, json, write } from '../../terminal/index.js';
 import { type Arguments, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
+import { unknownOutcome } from '../frame/failure.js';
 import { type Argv, parserRules } from '../frame/yargs.js';
 import { keyFields } from './key-options.js';
 
@@ -54,7 +55,7 @@ export async function reportEach<T>(
       const { error } = outcome;
       if (!isRingraftError(error)) throw error;
       const { code, message, happened } = error;
-      const unknown = happened === 'unknown' ? ' (it may have happened, or may yet)' : '';
+      const unknown = happened === 'unknown' ? ` (${unknownOutcome})` : '';
       items.push({ ...keyFields(key), error: { code, message, happened } });
       tell(error, `${code}: ${shellWord(name)}: ${message}${unknown}`);
       continue;

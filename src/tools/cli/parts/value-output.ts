@@ -40,5 +40,7 @@ export async function writeSiblings(
   }
   for (const value of siblings) await write(io.out, `${context.valueText(value)}\n`);
   const how = `kvctl -b ${args.bucket} put ${shellWord(context.keyText(key))} VALUE --context=${found.context}`;
-  io.err.write(`kvctl: ${siblings.length} values stand side by side; one takes their place: ${how}\n`);
+  io.err.write(
+    `kvctl: the key has ${siblings.length} siblings (concurrent values). To replace them with one value: ${how}\n`,
+  );
 }

@@ -196,7 +196,7 @@ test('rm requires --yes when it cannot prompt, and removes the bucket with it', 
   const fake = client();
   const { code, err } = await bucket(['rm', 'sessions'], fake);
   t.is(code, 2);
-  t.regex(err, /give --yes/);
+  t.regex(err, /pass --yes/);
   t.is((await bucket(['rm', 'nowhere'], fake)).code, 3);
   t.deepEqual(orders(fake), []);
   const done = await bucket(['rm', 'sessions', '--yes', '-o', 'json'], fake);

@@ -38,7 +38,7 @@ test('lines whose meaning is certain work', async (t) => {
 test('other lines change nothing, and say what to type', async (t) => {
   for (const [line, hint] of [
     ['del user/ --prefix', /kvctl del --prefix PREFIX/],
-    ['del user/*', /not as a pattern: .*del --prefix/],
+    ['del user/*', /not as a pattern\. .*del --prefix/],
     ['keys user/*', /not as a pattern/],
     ['keys orders.*.open', /--filter 'orders\.\*\.open'/],
     ['get --prefix user/ --count-only', /kvctl count PREFIX/],
@@ -47,7 +47,7 @@ test('other lines change nothing, and say what to type', async (t) => {
     ['get a -w json', /-o json/],
     ['--endpoints=localhost:2379 get a', /--server/],
     ['--scan --pattern user/*', /kvctl keys PREFIX/],
-    ['get cities paris', /-b BUCKET, mget .* scan --start A --end B/],
+    ['get cities paris', /-b BUCKET, .* mget, .* scan --start A --end B/],
     ['put cities paris capital', /-b /],
     ['kv get cities paris', /leave out "kv"/],
     ['add cities', /bucket create NAME/],

@@ -40,7 +40,7 @@ test('incr shows a non-numeric value on one line, without terminal control chara
     const { code, err } = await kvctl(['incr', 'n'], { client, errIsTTY: true });
     t.is(code, 2);
     t.regex(err, shown);
-    t.regex(err, /^kvctl: BAD_REQUEST: nothing was added, /);
+    t.regex(err, /^kvctl: BAD_REQUEST: not incremented: /);
   }
 });
 
@@ -91,9 +91,18 @@ test('ttl prints the remaining time, and says when a key never expires', async (
   client.exists = async () => ({ ...facts, expiresAtMs: clock.wallMs() + 90_000 });
   const run = async (...more: string[]): Promise<string> =>
     (await kvctl(['ttl', 'k', ...more], { client, clock })).out.toString();
-  t.is(await run(), '1 m\n');
+  t.is(await run(), '1 m 30 s\n');
   t.is(await run('-o', 'raw'), '90000\n');
   t.like(JSON.parse(await run('-o', 'json')), { ttlMs: 90_000, expiresAtMs: clock.wallMs() + 90_000 });
+  for (const [ms, shown] of [
+    [7_199_800, '2 h'],
+    [5_400_000, '1 h 30 m'],
+    [86_399_000, '1 d'],
+    [180_000_000, '2 d 2 h'],
+  ] as const) {
+    client.exists = async () => ({ ...facts, expiresAtMs: clock.wallMs() + ms });
+    t.is(await run(), `${shown}\n`);
+  }
   client.exists = async () => ({ ...facts, expiresAtMs: clock.wallMs() - 5 });
   t.is(await run('-o', 'raw'), '0\n');
 });
@@ -166,7 +175,7 @@ test('a possibly stale value is flagged on standard error, or in fields', async 
   client.get = async () => ({ value: Buffer.from('v'), revision: 3, ...served }) as never;
   const plain = await kvctl(['get', 'k'], { client });
   t.is(plain.out.toString(), 'v');
-  t.is(plain.err, 'kvctl: possibly stale: read at level one, at most 12 ms old\n');
+  t.is(plain.err, 'kvctl: possibly stale: read with consistency one, at most 12 ms old\n');
   const json = await kvctl(['get', 'k', '-o', 'json'], { client });
   t.deepEqual(JSON.parse(json.out.toString()), { key: 'k', value: 'v', revision: 3, ...served });
   t.is(json.err, '');

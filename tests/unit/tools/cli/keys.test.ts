@@ -42,7 +42,7 @@ test('put takes a value from a file, and not from two places', async (t) => {
   t.deepEqual(client.valueOf('k'), Buffer.from([1, 0, 2]));
   const both = await kvctl(['put', 'k', 'v', '--from-file', path]);
   t.is(both.code, 2);
-  t.regex(both.err, /not both/);
+  t.regex(both.err, /cannot be combined with --from-file/);
   const missing = await kvctl(['put', 'k', '--from-file', `${path}.none`]);
   t.is(missing.code, 2);
   t.regex(missing.err, /cannot read .*none/);
@@ -102,7 +102,7 @@ test('cas swaps by value, by revision or if absent, and otherwise reports what i
   t.is((await kvctl(['cas', 'k', 'first', '--absent'], { client })).code, 0);
   const again = await kvctl(['cas', 'k', 'other', '--absent'], { client });
   t.is(again.code, 4);
-  t.regex(again.err, /it has revision 1 now/);
+  t.regex(again.err, /the key already exists \(revision 1\)/);
   t.is((await kvctl(['cas', 'k', 'first', 'second'], { client })).code, 0);
   t.is((await kvctl(['cas', 'k', 'first', 'third'], { client })).code, 4);
   t.is((await kvctl(['cas', 'k', 'third', '--revision', '2'], { client })).code, 0);
@@ -110,7 +110,7 @@ test('cas swaps by value, by revision or if absent, and otherwise reports what i
   t.is(client.valueOf('k')?.toString(), 'third');
   const gone = await kvctl(['cas', 'none', 'a', 'b'], { client });
   t.is(gone.code, 4);
-  t.regex(gone.err, /there is no such key/);
+  t.regex(gone.err, /the key does not exist/);
   t.is((await kvctl(['cas', 'k', '--', 'third', '-1'], { client })).code, 0);
   t.is(client.valueOf('k')?.toString(), '-1');
 });

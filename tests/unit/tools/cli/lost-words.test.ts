@@ -58,30 +58,30 @@ test('a line with a word that would be lost or misread is refused by its name, a
     'set k v xx keepttl': /XX .* not supported/,
     'set k v EX 60 KEEPTTL': /KEEPTTL .*--ttl/,
     'set k v IFEQ old': /kvctl cas KEY OLD NEW/,
-    'set k v EX': /EX takes a positive whole number of seconds; --ttl/,
-    'set k v NX EX': /EX takes/,
-    'set k v EX NX': /EX takes/,
-    'set k v EX ': /EX takes/,
-    'set k v EX 0': /EX takes/,
-    'set k v EX -1': /EX takes/,
-    'set k v ex 1h': /EX takes/,
-    'set k v PX 99999999999999999': /PX takes/,
+    'set k v EX': /EX requires a positive integer number of seconds; .* --ttl/,
+    'set k v NX EX': /EX requires/,
+    'set k v EX NX': /EX requires/,
+    'set k v EX ': /EX requires/,
+    'set k v EX 0': /EX requires/,
+    'set k v EX -1': /EX requires/,
+    'set k v ex 1h': /EX requires/,
+    'set k v PX 99999999999999999': /PX requires/,
     'set k v EXAT 60': /EXAT 60 is in the past/,
-    'set k v EX 1 PX 2': /PX is a second time to live/,
-    'set k v EX 1 --ttl 2': /EX is a second time to live/,
-    'set k v EX 60 b 2': /"b" is no option/,
+    'set k v EX 1 PX 2': /PX sets a second TTL/,
+    'set k v EX 1 --ttl 2': /EX sets a second TTL/,
+    'set k v EX 60 b 2': /"b" is not an option/,
     'set k v b 2 EX 60': /EX is an option .* --ttl/,
-    'keys --filter a --filter b': /--filter is given more than once/,
-    'del a --keys b': /--keys is no option/,
-    'put a v --value w': /--value is no option/,
-    'incr n 1 --by 5': /--by is no option/,
-    'keys --no-prefix': /--no-prefix is no option/,
-    'put a v --no-request-id': /--no-request-id is no option/,
-    'keys --no-after': /--no-after is no option/,
-    'get a --no-timeout': /--no-timeout is no option/,
-    'put a v --bucket.x 5': /Unknown argument: bucket\.x/,
-    'del --prefix a --field f --yes': /--field goes with keys/,
-    'del --prefix a --context c --yes': /--context is that of one key/,
+    'keys --filter a --filter b': /--filter can be given only once/,
+    'del a --keys b': /unknown option --keys\b/,
+    'put a v --value w': /unknown option --value\b/,
+    'incr n 1 --by 5': /unknown option --by\b/,
+    'keys --no-prefix': /unknown option --no-prefix\b/,
+    'put a v --no-request-id': /unknown option --no-request-id\b/,
+    'keys --no-after': /unknown option --no-after\b/,
+    'get a --no-timeout': /unknown option --no-timeout\b/,
+    'put a v --bucket.x 5': /unknown option --bucket\.x/,
+    'del --prefix a --field f --yes': /--field cannot be combined with --prefix/,
+    'del --prefix a --context c --yes': /--context cannot be combined with --prefix/,
   };
   for (const [line, message] of Object.entries(expected)) {
     const result = await ran(line, ['a', 'b.1']);
@@ -100,7 +100,7 @@ test('a doubtful line does what it did in release 0.2, with a warning', async (t
     ['put k --from-file x --fromFile /dev/null', { code: 0, stored: 'a=old b=old k=' }, /--from-file is given more/],
     ['find age --count --rank a', { code: 0 }, /--rank has no effect/],
     ['find age=>65', { code: 0 }, /the operator = and the text ">65"/],
-    ['elect primary --wait 5s', { code: 3 }, /--wait is for a candidate/],
+    ['elect primary --wait 5s', { code: 3 }, /--wait has no effect without a value/],
   ] as const) {
     const result = await ran(line, ['a', 'b']);
     t.like(result, expected, line);
@@ -135,7 +135,7 @@ test('del --prefix writes with the quorum that it is given', async (t) => {
 test('a wildcard is an ordinary character, and an empty result says so', async (t) => {
   t.like(await ran('keys a*', ['a*1', 'a1']), { code: 0, out: 'a*1\n' });
   t.like(await ran('count --prefix a*', ['a1']), { code: 0, out: '0\n' });
-  const advice = { 'keys *': /leave it out/, 'scan a*': /give a,/, 'count b.>': /give b\.,/ };
+  const advice = { 'keys *': /Leave it out/, 'scan a*': /Use a instead/, 'count b.>': /Use b\. instead/ };
   for (const [line, message] of Object.entries(advice)) {
     const { code, err } = await ran(line, ['a', 'b.1']);
     t.is(code, 0);
@@ -144,9 +144,24 @@ test('a wildcard is an ordinary character, and an empty result says so', async (
 });
 
 test('an argument that had no effect is explained on standard error', async (t) => {
-  t.like(await ran('keys users'), { code: 0, err: 'kvctl: users is read as a prefix: -b users lists that bucket\n' });
+  t.like(await ran('keys users'), {
+    code: 0,
+    err: 'kvctl: users is read as a prefix in bucket default. To use the bucket users, pass -b users\n',
+  });
   t.like(await ran('keys others'), { code: 0, err: '' });
   t.regex((await ran('scan 0', ['a'])).err, /not as a cursor/);
   t.regex((await kvctl(['hot', '-b', 'users'])).err, /--bucket has no effect/);
-  t.regex((await kvctl(['watch', 'a.>'], { signal: AbortSignal.abort() })).err, /not as a pattern: give a\.,/);
+  t.regex((await kvctl(['watch', 'a.>'], { signal: AbortSignal.abort() })).err, /not as a pattern\. Use a\. instead/);
+});
+
+test('a first argument that names a bucket is still a key, with a warning', async (t) => {
+  const warning = 'kvctl: users is read as a key in bucket default. To use the bucket users, pass -b users\n';
+  t.like(await ran('put users anna'), { code: 0, err: warning });
+  t.like(await ran('put users anna -b default'), { code: 0, err: '' });
+  t.like(await ran('del users anna', ['anna']), {
+    code: 3,
+    err: `kvctl: NOT_FOUND: no such key: users\n${warning}deleted 1 key of bucket default: anna\n`,
+  });
+  t.regex((await ran('del users')).err, /pass -b users/);
+  t.regex((await ran('count users')).err, /pass -b users/);
 });

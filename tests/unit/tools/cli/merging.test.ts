@@ -41,7 +41,7 @@ test('get prints all siblings, and says how to replace them with one value', asy
   t.deepEqual(await ran(client, 'get', 'my cart'), {
     code: 0,
     out: 'pears\nplums\n',
-    err: "kvctl: 2 values stand side by side; one takes their place: kvctl -b default put 'my cart' VALUE --context=AQx\n",
+    err: "kvctl: the key has 2 siblings (concurrent values). To replace them with one value: kvctl -b default put 'my cart' VALUE --context=AQx\n",
   });
   const { out, err } = await ran(client, 'get', 'cart', '-o', 'json');
   t.deepEqual(JSON.parse(out), { key: 'cart', value: 'pears', siblings: ['pears', 'plums'], ...served });
@@ -74,7 +74,10 @@ test('a write that reached too few replicas says so, and succeeds', async (t) =>
   client.result = { copies: 1, quorum: 'missed' };
   const { code, out, err } = await ran(client, 'put', 'k', 'v');
   t.deepEqual([code, out], [0, '']);
-  t.is(err, "kvctl: quorum missed: stored on 1 node, too few of the key's own replicas\n");
+  t.is(
+    err,
+    "kvctl: quorum missed: stored on 1 node, because too few of the key's replicas responded. Check `kvctl status`, or use --strict to fail instead\n",
+  );
 });
 
 test('members are added to and removed from sets, and are listed one per line', async (t) => {

@@ -223,8 +223,8 @@ test('an offline placement is the one nodes compute', async (t) => {
 
 test('invalid arguments give exit code 2 and show the valid form', async (t) => {
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
-    [['nonsense'], /unknown command "ring nonsense"; ring has plan/],
-    [['plan', '--draw'], /Unknown argument: draw/],
+    [['nonsense'], /unknown command "ring nonsense"; ring has these commands: plan/],
+    [['plan', '--draw'], /unknown option --draw/],
     [['plan', '--add'], /add/],
     [['plan', '--add', 'n4'], /--add takes node:zone, node:zone:weight or node:weight:zone, not n4/],
     [['plan', '--add', 'n4:0:d'], /the weight is a number above 0/],

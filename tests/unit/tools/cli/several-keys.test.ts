@@ -60,15 +60,15 @@ test('put reports each pair that failed, stores the rest, and exits with the cod
   ];
   const late = await kvctl(['put', 'a', '1', 'b', '2'], { client });
   t.is(late.code, 6);
-  t.is(late.err, 'kvctl: TIMEOUT: b: no answer (it may have happened, or may yet)\n');
+  t.is(late.err, 'kvctl: TIMEOUT: b: no answer (outcome unknown: it may have taken effect, or may still do so)\n');
 });
 
 test('invalid pairs are refused before anything is sent', async (t) => {
   for (const [argv, reason] of [
     [['a', '1', 'b'], /"b" has no value/],
-    [['a', '1', 'a', '2'], /"a" is given two values/],
-    [['a', '1', 'b', '2', '--from-file', 'f'], /--from-file is the value of one key/],
-    [['a', '1', 'b', '2', '--request-id', 'x'], /--request-id names one write/],
+    [['a', '1', 'a', '2'], /"a" is given more than once/],
+    [['a', '1', 'b', '2', '--from-file', 'f'], /--from-file cannot be used with several keys/],
+    [['a', '1', 'b', '2', '--request-id', 'x'], /--request-id cannot be used with several keys/],
   ] as const) {
     const { code, err, requests } = await kvctl(['put', ...argv], { input: [Buffer.from('input')] });
     t.is(code, 2, argv.join(' '));
@@ -97,7 +97,10 @@ test('del --prefix removes the matching keys after confirmation', async (t) => {
   const client = await filled('a/1', 'a/2', 'b/1');
   const unasked = await kvctl(['del', '--prefix', 'a/'], { client });
   t.is(unasked.code, 2);
-  t.regex(unasked.err, /Remove 2 keys below a\/ from bucket default, for good\? Nobody can be asked here: give --yes/);
+  t.regex(
+    unasked.err,
+    /Remove 2 keys below a\/ from bucket default, for good\? Standard input is not a terminal, so pass --yes/,
+  );
   const dry = await kvctl(['del', '--prefix', 'a/', '--yes', '--dry-run'], { client });
   t.deepEqual([dry.code, dry.out.toString()], [0, '2 keys below a/\n']);
   t.is(keysOf(client).length, 3);
@@ -168,7 +171,7 @@ test('more keys than fit in a request are removed, and a failure says how far it
   t.deepEqual([code, out.toString()], [5, '']);
   t.regex(
     err,
-    /removed 1,000 keys before that; to do it again goes on\nkvctl: NO_LEADER: some keys were removed; then: no leader \(it may have happened, or may yet\)\n$/,
+    /removed 1,000 keys before that; to do it again goes on\nkvctl: NO_LEADER: some keys were removed; then: no leader \(outcome unknown: it may have taken effect, or may still do so\)\n$/,
   );
 });
 

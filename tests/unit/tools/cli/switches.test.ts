@@ -47,7 +47,7 @@ test('--dry-run=yes removes nothing, and -y=no confirms nothing', async (t) => {
   const tried = await kvctl(['del', '--prefix', 'a/', '--dry-run=yes', '-y'], { client });
   t.is(tried.code, 0, tried.err);
   const asked = await kvctl(['del', '--prefix', 'a/', '-y=no'], { client });
-  t.regex(asked.err, /Nobody can be asked here: give --yes/);
+  t.regex(asked.err, /Standard input is not a terminal, so pass --yes/);
   t.is((await client.get('default', 'a/1'))?.value.toString(), 'v');
   const agreed = await kvctl(['del', '--prefix', 'a/', '-y=on'], { client });
   t.is(agreed.code, 0, agreed.err);

@@ -16,11 +16,11 @@ test('an unknown command is reported as such, and a close one is suggested', asy
     ['node lst --wide', 'unknown command "node lst"; did you mean node ls?'],
     ['ring pln', 'unknown command "ring pln"; did you mean ring plan?'],
     ['drain n2', 'unknown command "drain"; did you mean node drain?'],
-    ['nonsense', 'unknown command "nonsense"; kvctl --help lists those there are'],
-    ['bucket fill', 'unknown command "bucket fill"; bucket has ls, info, create, config, index, rm'],
+    ['nonsense', 'unknown command "nonsense"; kvctl --help lists the commands'],
+    ['bucket fill', 'unknown command "bucket fill"; bucket has these commands: ls, info, create, config, index, rm'],
     ['endpoint health', 'unknown command "endpoint"; did you mean status?'],
     ['member remove n2', 'unknown command "member"; did you mean node decommission?'],
-    ['constructor', 'unknown command "constructor"; kvctl --help lists those there are'],
+    ['constructor', 'unknown command "constructor"; kvctl --help lists the commands'],
   ] as const) {
     const { code, err, out, requests } = await kvctl(line.split(' '));
     t.deepEqual([code, err], [2, `kvctl: ${message}\n`], line);
@@ -37,13 +37,13 @@ test('commands of other tools are unknown here, and the suggested alternatives e
   }
 });
 
-test('a value may be `help`; right after the command it requests help', async (t) => {
+test('a value may be `help`; after a command that takes no data it requests help', async (t) => {
   const client = new FakeClient();
   t.is((await kvctl(['put', 'k', 'help'], { client })).code, 0);
   t.is(client.valueOf('k')?.toString(), 'help');
   t.is((await kvctl(['-b', 'default', 'put', 'k', 'v', 'help', 'help'], { client })).code, 0);
   t.is(client.valueOf('help')?.toString(), 'help');
-  for (const argv of [['get', 'help'], ['node', 'help'], ['node', 'drain', 'help'], ['help']]) {
+  for (const argv of [['status', 'help'], ['bucket', 'help'], ['node', 'help'], ['node', 'drain', 'help'], ['help']]) {
     const { code, out } = await kvctl(argv, { client });
     t.is(code, 0);
     t.regex(out.toString(), /Options:/, argv.join(' '));
@@ -51,5 +51,5 @@ test('a value may be `help`; right after the command it requests help', async (t
 });
 
 test('surplus arguments after -- are reported as they were typed', async (t) => {
-  t.is((await kvctl(['get', 'k', '--', '-x'])).err, 'kvctl: Unknown argument: -x\n');
+  t.is((await kvctl(['ttl', 'k', '--', '-x'])).err, 'kvctl: unexpected argument: -x. Usage: kvctl ttl <key>\n');
 });

@@ -92,7 +92,10 @@ test('a not-found error suggests the command that lists what exists', async (t) 
   ] as const) {
     client.failure = new RingraftError(code, `cluster demo has no ${missing}`);
     const { err } = await kvctl(['get', 'k'], { client });
-    t.is(err, `kvctl: ${code}: cluster demo has no ${missing}; \`kvctl ${command}\` lists those there are\n`);
+    t.is(
+      err,
+      `kvctl: ${code}: cluster demo has no ${missing}; \`kvctl ${command}\` lists the ${missing.split(' ')[0]}s\n`,
+    );
   }
   client.failure = new RingraftError('NOT_FOUND', 'any text', { fields: { missing: 'bucket' } });
   t.regex((await kvctl(['get', 'k'], { client })).err, /any text; `kvctl bucket ls`/);
@@ -101,19 +104,22 @@ test('a not-found error suggests the command that lists what exists', async (t) 
 test('a file that cannot be used is named, with the reason in words', async (t) => {
   const { code, err } = await kvctl(['init', '-c', '/dev/null/a.json']);
   t.is(code, 1);
-  t.is(err, 'kvctl: cannot open /dev/null/a.json: a part of the path is no directory (ENOTDIR)\n');
+  t.is(err, 'kvctl: cannot open /dev/null/a.json: a part of the path is not a directory (ENOTDIR)\n');
 });
 
-test('a missing argument points to the help', async (t) => {
-  t.regex((await kvctl(['get'])).err, /^kvctl: Not enough .*; --help behind the command shows what it takes\n$/);
-  t.is((await kvctl(['get', '--availble', 'paris'])).err, 'kvctl: Unknown argument: availble\n');
+test('a missing argument shows the usage', async (t) => {
+  t.is((await kvctl(['get'])).err, 'kvctl: missing argument. Usage: kvctl get <key>\n');
+  t.is(
+    (await kvctl(['get', '--availble', 'paris'])).err,
+    'kvctl: unknown option --availble. Did you mean --available?\n',
+  );
 });
 
 test('an error cannot send control sequences to the terminal', async (t) => {
   const client = new FakeClient();
   client.failure = new RingraftError('BAD_REQUEST', 'not \u001b[2Jthis\nnor that');
   t.is((await kvctl(['get', 'k'], { client })).err, 'kvctl: BAD_REQUEST: not \\x1b[2Jthis\nnor that\n');
-  t.regex((await kvctl(['get', 'k', '--\u001b[2J'])).err, /^kvctl: Unknown argument: \\x1b\[2J\n$/);
+  t.regex((await kvctl(['get', 'k', '--\u001b[2J'])).err, /^kvctl: unexpected argument: --\\x1b\[2J\. [ -~]*\n$/);
 });
 
 test('success is 0 and a missing key is 3', async (t) => {
@@ -126,7 +132,7 @@ test('success is 0 and a missing key is 3', async (t) => {
 test('a write whose outcome is unknown says so', async (t) => {
   const client = new FakeClient();
   client.failure = new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' });
-  t.regex((await kvctl(['put', 'k', 'v'], { client })).err, /it may have happened, or may yet/);
+  t.regex((await kvctl(['put', 'k', 'v'], { client })).err, /outcome unknown: it may have taken effect/);
 });
 
 test('with -o json errors are JSON on standard error', async (t) => {
@@ -143,7 +149,7 @@ test('an unexpected error is printed as it is, with exit code 1', async (t) => {
   client.failure = new TypeError('a bug');
   const { code, err } = await kvctl(['get', 'k'], { client });
   t.is(code, 1);
-  t.regex(err, /unexpected: TypeError: a bug/);
+  t.regex(err, /probably a bug: TypeError: a bug/);
 });
 
 test('options come from KVCTL_ variables, and flags take precedence', async (t) => {
@@ -270,7 +276,7 @@ test('shell completion knows the commands below cluster, shard and node', async 
     for (const command of commands) t.true(known.includes(command), `${group} ${command}`);
     const { code, err } = await kvctl([group]);
     t.is(code, 2);
-    t.is(err, `kvctl: ${group} needs a command: ${commands.join(', ')}\n`);
+    t.is(err, `kvctl: ${group} requires a command: ${commands.join(', ')}\n`);
   }
 });
 
@@ -283,6 +289,6 @@ test.serial('help and errors are in one language, whatever the environment asks 
     else process.env.LC_ALL = LC_ALL;
   });
   t.is((await kvctl(['get', '--help'])).out.toString(), english.out.toString());
-  t.regex((await kvctl(['get', 'k', '--output', 'xml'])).err, /Invalid values/);
-  t.regex((await kvctl(['get', 'k', '--nonsense'])).err, /Unknown argument: nonsense/);
+  t.regex((await kvctl(['get', 'k', '--output', 'xml'])).err, /invalid --output "xml": must be one of /);
+  t.regex((await kvctl(['get', 'k', '--nonsense'])).err, /unknown option --nonsense/);
 });

@@ -83,7 +83,7 @@ test('scan prints each sibling, and says that there are several', async (t) => {
   const client = new SideBySide().hold('cart', 'pears', 'plums').hold('one', 'figs');
   const raw = await kvctl(['scan', '-o', 'raw'], { client });
   t.is(raw.out.toString(), 'cart\tpears\ncart\tplums\none\tfigs\n');
-  t.is(raw.err, '1 key has several values side by side: `kvctl get` says how one takes their place\n');
+  t.is(raw.err, '1 key has siblings (concurrent values); `kvctl get KEY` shows how to resolve them\n');
   const table = await kvctl(['scan'], { client });
   t.is(
     table.out.toString(),

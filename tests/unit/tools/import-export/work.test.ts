@@ -229,7 +229,10 @@ test('the advice at a line above the record limit works, and the error does not 
   const { code, err } = await kvctl(['import', path], { client });
   t.is(code, 2);
   t.regex(err, /1 record stored, all before line 2\..*--from-line 2 goes on from there, once line 2 is repaired\n/);
-  t.regex(err, /line 2: longer than any record.* --from-line 3 begins after this line \(what was stored stays\)\n$/);
+  t.regex(
+    err,
+    /line 2: longer than any record.* --from-line 3 begins after this line \(the records stored so far remain\)\n$/,
+  );
 
   writeFileSync(path, `${first}{"key":"b","value":"2"}\n${last}`);
   const repaired = await kvctl(['import', path, '--from-line', '2'], { client });
@@ -255,6 +258,9 @@ test('after a fault in the input, the advice to resume asks for the repair first
   ] as const;
   for (const [text, what] of inputs) {
     const { err } = await from(text);
-    t.regex(err, new RegExp(`goes on from there, once ${what} is repaired\n.*\\(what was stored stays\\)\n$`));
+    t.regex(
+      err,
+      new RegExp(`goes on from there, once ${what} is repaired\n.*\\(the records stored so far remain\\)\n$`),
+    );
   }
 });

@@ -28,7 +28,7 @@ const warningLevel = 40;
 const errorLevel = 50;
 const keptLines = 200;
 /** Errors that are caused by the shared machine. They count as warnings. */
-const faultsOfMachine = new Set(['the disk is unresponsive: transferring leaderships']);
+const faultsOfMachine = new Set(['the disk is unresponsive: transferring leaderships to other nodes; check the disk']);
 
 export class NodeLogs {
   /** Every leadership that began, in the order in which the lines arrived. */

@@ -76,7 +76,7 @@ t.test('a forbidden request is DENIED without waiting for its timeout', async (t
     await t.rejects(web.get('carts', key), denied, key);
     await t.rejects(web.put('carts', key, 'x'), denied, key);
   }
-  await t.rejects(web.get('carts', 'web.a b'), { ...denied, message: /blanks/ });
+  await t.rejects(web.get('carts', 'web.a b'), { ...denied, message: /whitespace/ });
   await t.rejects(web.put('carts', 'web.1', 'x', { ifValue: Buffer.from('y') }), { ...denied, message: /ifValue/ });
   await t.rejects(web.count('carts'), { ...denied, message: /whole tokens/ });
   await t.rejects(web.count('carts', { prefix: Buffer.from('web') }), denied);

@@ -163,7 +163,7 @@ test(
     await s.until(() => !hasCopy(), 30_000, 'it gives the copy back');
     // The node is now deleting the replica's data.
     const { result } = await put();
-    t.is(result.code === 0 ? undefined : result.message, 'this node has no copy of the key yet');
+    t.is(result.code === 0 ? undefined : result.message, 'this node has no replica of the key yet; retry shortly');
     t.false(result.maybeHappened);
     guest.machine.weather.engineMs = 0;
     await s.run(5000);

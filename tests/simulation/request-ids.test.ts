@@ -145,7 +145,7 @@ test(
     t.like(done, [{ code: undefined }, { succeeded: true }, { succeeded: true }]);
     await limitValues(s, 10);
     t.deepEqual(await writeLongValues(s, 'early'), done);
-    const refusal = { ...tooLarge, message: 'a value in bucket default has at most 10 bytes' };
+    const refusal = { ...tooLarge, message: 'a value in bucket default can have at most 10 bytes' };
     t.like(await writeLongValues(s, 'late'), [refusal, refusal, refusal]);
     await limitValues(s, 0);
     t.like(await writeLongValues(s, 'late'), [tooLarge, refusal, refusal]);

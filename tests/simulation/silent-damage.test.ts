@@ -155,7 +155,7 @@ test(
   scenario({ level: 4 }, async (t, s) => {
     await s.put('a', 'good');
     const asked = s.client.raw.comparisons(s.leader().id, 5000, [s.shard]);
-    await t.throwsAsync(() => s.wait(asked), { message: /from feature level 5 on; this cluster has 4/ });
+    await t.throwsAsync(() => s.wait(asked), { message: /requires feature level 5, but the cluster has 4/ });
     await s.run(2000);
     t.is(s.leader().host?.status.counters.shardsCompared, 0);
   }),

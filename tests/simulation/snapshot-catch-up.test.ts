@@ -33,7 +33,7 @@ test(
     t.is(installed(s), 3);
     t.true(heldBytes <= limits.restoringLogBytes, `${heldBytes} bytes`);
     for (const each of s.nodes) await untilReleased(s, each, 12);
-    t.is(s.logged('released the log behind a snapshot'), 0);
+    t.is(s.logged('stopped keeping log entries for a replica'), 0);
   }),
 );
 

@@ -111,7 +111,7 @@ test(
     t.is(await s.wait(s.client.raw.count('default', { snapshot: true })), 6);
     node.start();
     await s.rest('the node is back');
-    await t.throwsAsync(read(s, snapshot), { ...lost, message: /does not have the snapshot/ });
+    await t.throwsAsync(read(s, snapshot), { ...lost, message: /does not have the read snapshot/ });
   }),
 );
 
@@ -174,9 +174,12 @@ test(
     for (let at = 0; at < maxSnapshots / maxSnapshotsOfBucket; at++) {
       await s.ask({ op: 'createBucket', name: `b${at}` });
       for (let count = 0; count < maxSnapshotsOfBucket; count++) open.push(await take(s, `b${at}`));
-      await t.throwsAsync(take(s, `b${at}`), { code: 'BUSY', message: /the bucket has 4 open snapshots/ });
+      await t.throwsAsync(take(s, `b${at}`), {
+        code: 'BUSY',
+        message: /the bucket has reached the limit of 4 open read snapshots/,
+      });
     }
-    await t.throwsAsync(take(s), { code: 'BUSY', message: /node n1 has 16 open snapshots/ });
+    await t.throwsAsync(take(s), { code: 'BUSY', message: /node n1 has reached the limit of 16 open read snapshots/ });
     await s.wait((open[0] as Taken).tell('finish'));
     await take(s);
     t.is(counted(s, 'scanSnapshots'), maxSnapshots);

@@ -76,7 +76,7 @@ export const editChecks: Readonly<Record<string, MergingCheck>> = {
       ['set', [{ op: 'add', member: 'x' }], /member/],
       ['set', [{ op: 'add', members: 'xy' }], /members are a list/],
       ['set', [{ op: 'append' }], /unknown change append/],
-      ['map', [{ op: 'put', value: 'v' }], /needs a field/],
+      ['map', [{ op: 'put', value: 'v' }], /requires a field/],
       ['map', [{ op: 'enable', field: 'e', ttlMs: 2 ** 50 }], /at most ten years/],
       ['map', [{ op: 'del', field: 'e', ttlMs: 5 }], /ttlMs/],
       ['counter', [{ op: 'incr' }], /use incr/],

@@ -118,7 +118,7 @@ t.test('keys, watch and history name their replacement', async (t) => {
 
 t.test('only administrators create buckets: an existing one is opened, and any other is refused', async (t) => {
   const missing = await failureOf(js.views.kv('nowhere'));
-  t.match(missing.message, /there is no bucket nowhere; .*kvctl bucket create nowhere/);
+  t.match(missing.message, /bucket nowhere does not exist, .*kvctl bucket create nowhere/);
   const bound = await js.views.kv('nowhere', { bindOnly: true, allow_direct: true });
   t.match(await failureOf(bound.put('a', 'b')), { api_error: { err_code: 10059 }, message: 'stream not found' });
   t.match((await failureOf(bound.get('a'))).message, /stream not found/);
@@ -127,9 +127,12 @@ t.test('only administrators create buckets: an existing one is opened, and any o
   const wanted = { name: 'KV_orders', subjects: ['$KV.orders.>'], max_msgs_per_subject: 3 };
   t.match(await manager.streams.add(wanted), { config: { name: 'KV_orders', allow_direct: true } });
   const other = await failureOf(manager.streams.add({ ...wanted, max_age: 5_000_000_000 }));
-  t.match(other.message, /time to live is none, not 5000 ms.*kvctl bucket config orders/);
+  t.match(other.message, /TTL is none, not 5000 ms.*kvctl bucket config orders/);
   t.equal(other.api_error?.err_code, 10058);
-  t.match((await failureOf(manager.streams.add({ name: 'EVENTS', subjects: ['e.>'] }))).message, /keeps no streams/);
+  t.match(
+    (await failureOf(manager.streams.add({ name: 'EVENTS', subjects: ['e.>'] }))).message,
+    /does not support streams/,
+  );
   const kv = await js.views.kv('orders');
   t.match((await failureOf(kv.destroy())).message, /kvctl bucket rm orders/);
   t.equal((await failureOf(js.views.kv('carts'))).message.includes('leaderless'), true);
@@ -170,7 +173,7 @@ t.test('a refusal by the store carries its message, and nothing is written', asy
   t.equal(api_error?.err_code, 10054);
   t.equal(await kv.get('long'), null);
   const revision = await kv.put('a', 'b');
-  t.match((await failureOf(kv.get('a', { revision }))).message, /leave the revision out/);
+  t.match((await failureOf(kv.get('a', { revision }))).message, /omit the revision/);
 
   const publish = (
     headers: Record<string, string>,
@@ -190,7 +193,7 @@ t.test('a refusal by the store carries its message, and nothing is written', asy
     t.match((await publish(headers)).error?.description, sentence);
   }
   t.match((await publish({}, '$KV.short')).error?.description, /empty token/);
-  t.match((await publish({}, '$O.short.a')).error?.description, /nothing else/);
+  t.match((await publish({}, '$O.short.a')).error?.description, /only key-value buckets/);
   t.equal((await kv.get('a'))?.string(), 'b');
   t.match(await publish({ 'Nats-TTL': '1m30s' }), { stream: 'KV_short', domain: 'ringraft' });
   const left = Number((await request('kv.ttl.short.a')).string());
@@ -203,7 +206,7 @@ t.test('JetStream on the same server serves only its own buckets', async (t) => 
   const own = await nats.jetstream({ timeout }).views.kv('own');
   await own.put('a', 'in JetStream');
   t.equal((await own.get('a'))?.string(), 'in JetStream');
-  t.match((await failureOf(js.views.kv('own'))).message, /there is no bucket own/);
+  t.match((await failureOf(js.views.kv('own'))).message, /bucket own does not exist/);
   const orders = await js.views.kv('orders');
   await orders.put('both', 'in Ringraft');
   t.equal(await own.get('both'), null);

@@ -165,18 +165,18 @@ t.test('a reader that confirms nothing gets two windows, and later the current v
 
 t.test('what is not served is refused by name', async (t) => {
   const refusals: readonly (readonly [object, RegExp, string?])[] = [
-    [{ deliver_subject: undefined, priority_groups: ['a'] }, /no priority_groups/],
-    [{ durable_name: 'mine' }, /no durable_name/],
+    [{ deliver_subject: undefined, priority_groups: ['a'] }, /not support the consumer setting priority_groups/],
+    [{ durable_name: 'mine' }, /not support the consumer setting durable_name/],
     [{ deliver_subject: undefined, ack_policy: 'explicit' }, /ack_policy none/],
-    [{ deliver_policy: 'first' }, /deliver_policy .* is one of/],
+    [{ deliver_policy: 'first' }, /deliver_policy must be one of/],
     [{ deliver_policy: 'last' }, /requires an ordered bucket/],
-    [{ deliver_subject: 'kv.put.Rooms.a' }, /of the cluster itself/],
+    [{ deliver_subject: 'kv.put.Rooms.a' }, /reserved for the cluster/],
     [{ deliver_subject: '_INBOX.a b' }, /deliver_subject/],
     [{ filter_subject: '$KV.large.>' }, /begins with \$KV\.Rooms/],
     [{ filter_subject: { toString: 0 } }, /filter_subject must be a string/],
     [{ metadata: { a: [[]] } }, /metadata must be an object of strings/],
-    [{ description: 'x'.repeat((old.info?.max_payload ?? 0) - 200) }, /does not fit into a response/],
-    [{ name: 'a@b' }, /is named with/],
+    [{ description: 'x'.repeat((old.info?.max_payload ?? 0) - 200) }, /too large for a response/],
+    [{ name: 'a@b' }, /invalid consumer name/],
     [{ filter_subject: '$KV.Rooms.>' }, /did not match filtered subject/, '.name.$KV.Rooms.a.>'],
     [{ filter_subject: '$KV.Rooms.a', filter_subjects: ['$KV.Rooms.b'] }, /did not match/, '.name.$KV.Rooms.a'],
   ];

@@ -108,15 +108,15 @@ t.test('the settings are kept, reported, enforced and updated', async (t) => {
 
 t.test('what a bucket cannot be is refused by name, and creates nothing', async (t) => {
   const refusals: readonly (readonly [object, RegExp])[] = [
-    [{ mirror: { name: 'KV_staff' } }, /no mirror/],
-    [{ subjects: ['orders.>'] }, /only subject/],
+    [{ mirror: { name: 'KV_staff' } }, /not support the stream setting mirror/],
+    [{ subjects: ['orders.>'] }, /subjects must contain only/],
     [{ name: 'KV_other' }, /name in subject does not match/],
-    [{ allow_msg_counter: true }, /no allow_msg_counter/],
-    [{ max_consumers: 5 }, /no max_consumers/],
-    [{ num_replicas: 5 }, /has 3 replicas/],
-    [{ max_msgs_per_subject: -1 }, /no unlimited history/],
+    [{ allow_msg_counter: true }, /not support the stream setting allow_msg_counter/],
+    [{ max_consumers: 5 }, /not support the stream setting max_consumers/],
+    [{ num_replicas: 5 }, /num_replicas must be at most 3/],
+    [{ max_msgs_per_subject: -1 }, /unlimited history is not supported/],
     [{ max_msgs_per_subject: 65 }, /history must be/],
-    [{ max_age: '1h' }, /max_age is not a number/],
+    [{ max_age: '1h' }, /max_age must be a number/],
     [{ description: 'x'.repeat(2000) }, /description must be/],
     [{ metadata: { a: 1 } }, /metadata must be/],
   ];

@@ -109,7 +109,11 @@ async function checkPermissions(t: Test, shop: NatsConnection, web: NatsConnecti
   await (await jetstreamManager(shop, { timeout })).consumers.add('KV_carts', ofShop);
   const pull = (nats: NatsConnection) =>
     nats.request('$JS.API.CONSUMER.MSG.NEXT.KV_carts.shops', '', { timeout, noMux: true });
-  t.match((await pull(web)).headers, { code: 400, description: /another inbox prefix/ }, "another user's consumer");
+  t.match(
+    (await pull(web)).headers,
+    { code: 400, description: /must have the inbox prefix/ },
+    "another user's consumer",
+  );
   t.equal((await pull(shop)).subject, '$KV.carts.office.a', 'which has lost nothing');
 }
 

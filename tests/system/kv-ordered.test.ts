@@ -181,18 +181,18 @@ t.test('the headers for markers are honoured or refused by name', async (t) => {
   await (await kvm.open('default')).put('x.a', 'stays');
   for (const [subject, given, message] of [
     ['del.default', drop, /bucket default is not ordered/],
-    ['del.same', { 'Ringraft-Drop-Below': '99' }, /Drop-Below is a revision, for del with/],
+    ['del.same', { 'Ringraft-Drop-Below': '99' }, /Drop-Below must be a revision, and requires del with/],
     ['del.same', { ...drop, 'Ringraft-Drop-Below': 'all' }, /Drop-Below is a revision/],
     [
       'del.same',
       { ...drop, 'Kv-Expected-Revision': '1' },
-      /Kv-Expected-Revision cannot go with header Ringraft-Drop-Below/,
+      /Kv-Expected-Revision cannot be combined with header Ringraft-Drop-Below/,
     ],
-    ['del.same', { 'Ringraft-Markers': 'transient' }, /is true, or transient for a purge/],
-    ['del.same', { 'Ringraft-Marker-Ttl': '5' }, /is true, or transient for a purge/],
+    ['del.same', { 'Ringraft-Markers': 'transient' }, /must be true, or transient for a purge/],
+    ['del.same', { 'Ringraft-Marker-Ttl': '5' }, /must be true, or transient for a purge/],
     ['del.same', { ...markers, 'Ringraft-Marker-Ttl': '5' }, /requires Ringraft-Markers: transient/],
     ['get.same', { ...markers, 'Kv-Consistency': 'one' }, /Kv-Consistency cannot go with/],
-    ['incr.same', markers, /is for get, put and del/],
+    ['incr.same', markers, /is only valid for get, put and del/],
   ] as const) {
     const sent = headers();
     for (const [name, value] of Object.entries(given)) sent.set(name, value);

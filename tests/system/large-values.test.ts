@@ -67,7 +67,7 @@ for (const name of names) {
     );
     const refused = await ask(`kv.put.${name}.api`, largeValue(mebibyte + 1));
     t.same(refused.json<{ error: object }>().error, {
-      ...{ code: 'TOO_LARGE', message: 'a value has at most 1048576 bytes', happened: 'no' },
+      ...{ code: 'TOO_LARGE', message: 'a value can have at most 1048576 bytes', happened: 'no' },
     });
     await ask(`kv.del.${name}.api`);
   });

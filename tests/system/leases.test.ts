@@ -29,7 +29,7 @@ t.test('leases work in JSON', async (t) => {
   const key = '{mail}/worker';
   const { revision } = await json('grant', { key, ttlMs: 600_000 });
   t.match(await json('grant', { key, ttlMs: 600_000 }), {
-    error: { code: 'CONFLICT', message: /there is a lease/, revision },
+    error: { code: 'CONFLICT', message: /a lease with this name already exists/, revision },
   });
   const put = { key: '{mail}/address', value: '10.0.0.7', lease: key, leaseRevision: revision };
   t.type((await json('put', put)).revision, 'number');
@@ -37,14 +37,16 @@ t.test('leases work in JSON', async (t) => {
   t.match(await json('renew', { key, expectedRevision: revision + 1 }), { error: { code: 'LEASE_OVER' } });
   t.match(await json('lease', { key }), { grantedMs: 600_000, keyCount: 1, keys: ['{mail}/address'], revision });
   t.match(await json('put', { ...put, key: 'address' }), {
-    error: { code: 'BAD_REQUEST', message: /shares the {tag}/ },
+    error: { code: 'BAD_REQUEST', message: /must have the same hash tag as its lease/ },
   });
   t.match(await json('revoke', { key }), { found: true, revision });
   t.match(await json('get', { key: '{mail}/address' }), { error: { code: 'NOT_FOUND' } });
   t.match(await json('lease', { key }), { error: { code: 'NOT_FOUND', message: 'no such lease' } });
   t.match(await json('put', put), { error: { code: 'LEASE_OVER', happened: 'no' } });
-  t.match(await json('grant', { key: 'worker', ttlMs: 600_000 }), { error: { message: /has a {tag}/ } });
-  t.match(await json('grant', { key, ttlMs: 10 }), { error: { message: /1000 ms to/ } });
+  t.match(await json('grant', { key: 'worker', ttlMs: 600_000 }), {
+    error: { message: /in braces, such as {jobs}\/worker/ },
+  });
+  t.match(await json('grant', { key, ttlMs: 10 }), { error: { message: /from 1 s to 24 h, not 10 ms/ } });
   t.match(
     await json('batch', {
       ops: [

@@ -169,7 +169,7 @@ t.test('two sites write the same buckets', async (t) => {
   // One site stops following.
   const promoted = await kvctl(paris, 'mirror', 'promote', 'siblings');
   t.match(promoted, /bucket siblings follows no more: it has all that its source had/);
-  await untilMirror(oslo, 'siblings', ({ problem = '' }) => /follows nobody there/.test(problem));
+  await untilMirror(oslo, 'siblings', ({ problem = '' }) => /is not a mirror in the other cluster/.test(problem));
   await there.put('siblings', 'late', '1');
   await sleep(1000);
   t.equal(await here.get('siblings', 'late'), undefined);

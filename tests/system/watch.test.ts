@@ -232,7 +232,7 @@ t.test('kvctl watch resumes where it was stopped, and misses nothing', async (t)
   t.notMatch(last.output, /put|del/);
   const other = await cluster.kvctl(['watch', 'p/', '-b', 'other', '--since-file', file]);
   t.equal(other.code, 2);
-  t.match(other.stderr, /token of a watch of other keys/);
+  t.match(other.stderr, /token belongs to a watch of other keys/);
   t.equal((await cluster.kvctl(['watch', '-b', 'nowhere'])).code, 3);
 });
 

@@ -53,7 +53,7 @@ export type RequestHandler = Handler<Ticket>;
 
 export const expiredInQueue = new RingraftError(
   'TIMEOUT',
-  'the timeout passed while the request was queued on this node; raise it, or send fewer requests at once',
+  'the request timed out in the queue of this node; raise the timeout, or send fewer requests at once',
 );
 
 const tickMs = 100;

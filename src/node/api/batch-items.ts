@@ -25,7 +25,8 @@ function parseItem(open: () => Fields, timeoutMs: number | undefined): Item | Ri
     const name = fields.string('op');
     if (name === undefined) throw badRequest(`${fields.nameOf('op')} is missing`);
     const operation = keyOperations.get(name as OperationName);
-    if (operation === undefined) throw badRequest(`unknown op ${quoted(name)}; there are ${operationNames.join(', ')}`);
+    if (operation === undefined)
+      throw badRequest(`unknown op ${quoted(name)}; it must be one of ${operationNames.join(', ')}`);
     const item = { operation, asked: operation.parse(fields) };
     fields.finish();
     if (timeoutMs !== undefined) optionsOf(item).timeoutMs ??= timeoutMs;
@@ -54,7 +55,7 @@ export function parseItems(fields: Fields, headers: BusMessage['headers']): Item
   fields.finish();
   if (opens === undefined) throw badRequest(`${fields.nameOf('ops')} is missing`);
   if (opens.length > maxPublicBatch) {
-    throw new RingraftError('TOO_LARGE', `a batch has at most ${maxPublicBatch} operations, not ${opens.length}`);
+    throw new RingraftError('TOO_LARGE', `a batch can have at most ${maxPublicBatch} operations, not ${opens.length}`);
   }
   const items = opens.map((open) => parseItem(open, timeoutMs));
   applyOrder(items, headers);

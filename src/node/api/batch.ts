@@ -38,14 +38,17 @@ const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 
 const valueBytesOf = ({ value, versions = [] }: AnswerFields): number =>
   versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
 
-export const noSpace = new RingraftError('TOO_LARGE', 'no room is left in the answer; ask for it alone');
+export const noSpace = new RingraftError(
+  'TOO_LARGE',
+  'the result does not fit into the response of the batch; request it separately',
+);
 /**
  * The error for a write that was done but whose result does not fit. The result may have a long causal context, or, for
  * a retry, an old value that was sized for an earlier attempt with more space.
  */
 export const doneWithoutSpace = new RingraftError(
   'TOO_LARGE',
-  'the write was done, but no room is left in the answer for its result',
+  'the write succeeded, but its result does not fit into the response of the batch; use smaller batches',
   { happened: 'unknown' },
 );
 
@@ -83,7 +86,10 @@ export class BatchRun {
     this.freeBytes = serving.maxPayloadBytes - surroundingBytes - items.length * shortFormBytes;
     if (this.freeBytes < 0) {
       const most = Math.floor((serving.maxPayloadBytes - surroundingBytes) / shortFormBytes);
-      throw new RingraftError('TOO_LARGE', `an answer has room for ${most} operations, not ${items.length}`);
+      throw new RingraftError(
+        'TOO_LARGE',
+        `a response can hold the results of at most ${most} operations, not ${items.length}; split the batch`,
+      );
     }
     const telling = items.filter(tellsOldValue).length;
     this.reservedBytes = telling === 0 ? 0 : Math.floor(this.freeBytes / (2 * telling));

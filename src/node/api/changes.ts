@@ -21,7 +21,9 @@ function takenBy(op: string, fields: Fields): Change {
     case 'disable':
       return { op };
     default:
-      throw badRequest(`unknown op ${quoted(op)} in an edit; there are add, remove, put, incr, enable, disable, del`);
+      throw badRequest(
+        `unknown op ${quoted(op)} in an edit; it must be one of add, remove, put, incr, enable, disable, del`,
+      );
   }
 }
 

@@ -48,8 +48,8 @@ export function requiredBytes(fields: Fields, name: string): Buffer {
 
 export function checkedInteger(fields: Fields, name: string, value: unknown, min: number): number {
   if (Number.isSafeInteger(value) && (value as number) >= min) return value as number;
-  const range = min === Number.MIN_SAFE_INTEGER ? 'within 2^53' : `from ${min}`;
-  throw badRequest(`${fields.nameOf(name)} is not a whole number ${range}`);
+  const range = min === Number.MIN_SAFE_INTEGER ? 'between -2^53 and 2^53' : `of at least ${min}`;
+  throw badRequest(`${fields.nameOf(name)} must be an integer ${range}`);
 }
 
 const base64Pattern = /^[A-Za-z0-9+/]*={0,2}$/;
@@ -58,7 +58,7 @@ const base64Pattern = /^[A-Za-z0-9+/]*={0,2}$/;
 export function fromBase64(text: string, what: string): Buffer {
   const unpadded = text.replace(/=+$/, '').length % 4;
   const isWhole = text.endsWith('=') ? text.length % 4 === 0 : unpadded !== 1;
-  if (!isWhole || !base64Pattern.test(text)) throw badRequest(`${what} is not base64`);
+  if (!isWhole || !base64Pattern.test(text)) throw badRequest(`${what} is not valid base64`);
   return Buffer.from(text, 'base64');
 }
 
@@ -66,6 +66,6 @@ export function parsedJson(text: string, what: string): unknown {
   try {
     return JSON.parse(text);
   } catch (cause) {
-    throw badRequest(`${what} is not JSON: ${messageOf(cause)}`, cause);
+    throw badRequest(`${what} is not valid JSON: ${messageOf(cause)}`, cause);
   }
 }

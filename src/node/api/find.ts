@@ -21,8 +21,7 @@ export function prepareFind(fields: Fields, bucket: string, form: Form): Work {
   const limit = counts || rankOf !== undefined ? fields.integer('limit', 1) : scanLimitOf(fields);
   const options = { ...rangeOptions(fields), ...defined<FindOptions>({ after, reverse, keysOnly, limit }) };
   fields.finish();
-  if (counts && rankOf !== undefined)
-    throw badRequest('a request is for the count or for the rank of a key, not for both');
+  if (counts && rankOf !== undefined) throw badRequest('count cannot be combined with rank; send two requests');
   const asked = { bucket, form, where: where as Where };
   const run = (serving: Serving): Promise<Answer> => {
     const { ranges } = serving;

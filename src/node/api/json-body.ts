@@ -6,13 +6,13 @@ import { badRequest, checkedInteger, type Fields, fromBase64, parsedJson, quoted
 
 function parsedBody(payload: Buffer): unknown {
   // Invalid UTF-8 would be decoded as replacement characters, and stored as such.
-  if (!isUtf8(payload)) throw badRequest('the body is not JSON: it is not UTF-8');
+  if (!isUtf8(payload)) throw badRequest('the body is not valid JSON: it is not UTF-8');
   return parsedJson(payload.toString(), 'the body');
 }
 
 function checkedText(text: string, name: string): string {
   // A lone surrogate has no UTF-8 encoding, and would be stored as another character.
-  if (!/^\P{Surrogate}*$/u.test(text)) throw badRequest(`"${name}" is not Unicode text`);
+  if (!/^\P{Surrogate}*$/u.test(text)) throw badRequest(`"${name}" is not valid Unicode: it has an unpaired surrogate`);
   return text;
 }
 
@@ -33,7 +33,7 @@ export class JsonBody implements Fields {
 
   private static of(value: unknown, what: string): JsonBody {
     if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-      throw badRequest(`${what} is not a JSON object`);
+      throw badRequest(`${what} must be a JSON object`);
     }
     return new JsonBody(value as Record<string, unknown>);
   }
@@ -50,13 +50,13 @@ export class JsonBody implements Fields {
   string(name: string): string | undefined {
     const value = this.take(name);
     if (value === undefined) return undefined;
-    if (typeof value !== 'string') throw badRequest(`"${name}" is not a string`);
+    if (typeof value !== 'string') throw badRequest(`"${name}" must be a string`);
     return checkedText(value, name);
   }
 
   boolean(name: string): boolean | undefined {
     const value = this.take(name);
-    if (value !== undefined && typeof value !== 'boolean') throw badRequest(`"${name}" is neither true nor false`);
+    if (value !== undefined && typeof value !== 'boolean') throw badRequest(`"${name}" must be true or false`);
     return value;
   }
 
@@ -69,7 +69,7 @@ export class JsonBody implements Fields {
   bytes(name: string): Buffer | undefined {
     const text = this.string(name);
     const base64 = this.string(`${name}B64`);
-    if (text !== undefined && base64 !== undefined) throw badRequest(`"${name}" and "${name}B64" exclude each other`);
+    if (text !== undefined && base64 !== undefined) throw badRequest(`"${name}" cannot be combined with "${name}B64"`);
     if (base64 === undefined) return text === undefined ? undefined : Buffer.from(text);
     return fromBase64(base64, `"${name}B64"`);
   }
@@ -78,13 +78,13 @@ export class JsonBody implements Fields {
   byteStrings(name: string): readonly Buffer[] | undefined {
     const list = this.take(name);
     if (list === undefined) return undefined;
-    if (!Array.isArray(list)) throw badRequest(`"${name}" is not an array`);
+    if (!Array.isArray(list)) throw badRequest(`"${name}" must be an array`);
     checkEditItems(list.length);
     return list.map((item: unknown) => {
       if (typeof item === 'string') return Buffer.from(checkedText(item, name));
       const base64 = isRecord(item) && Object.keys(item).length === 1 ? item.base64 : undefined;
       if (typeof base64 === 'string') return fromBase64(base64, `an item of "${name}"`);
-      throw badRequest(`an item of "${name}" is neither a string nor {"base64":"..."}`);
+      throw badRequest(`an item of "${name}" must be a string or {"base64":"..."}`);
     });
   }
 
@@ -95,7 +95,7 @@ export class JsonBody implements Fields {
   list(name: string): readonly (() => Fields)[] | undefined {
     const value = this.take(name);
     if (value === undefined) return undefined;
-    if (!Array.isArray(value)) throw badRequest(`"${name}" is not an array`);
+    if (!Array.isArray(value)) throw badRequest(`"${name}" must be an array`);
     return value.map((item: unknown) => () => JsonBody.of(item, `an item of "${name}"`));
   }
 
@@ -110,6 +110,6 @@ export class JsonBody implements Fields {
   finish(): void {
     const name = this.unasked();
     if (name === undefined) return;
-    throw badRequest(`unknown field ${quoted(name)}; known here: ${[...this.asked].join(', ')}`);
+    throw badRequest(`unknown field ${quoted(name)}; valid fields: ${[...this.asked].join(', ')}`);
   }
 }

@@ -56,7 +56,8 @@ export class Keepalives {
    * subjects.
    */
   hold(subject: string): HeldKeepalive {
-    if (!this.mayAnswer(subject)) throw badRequest(`no beat goes to ${quoted(subject)}`);
+    if (!this.mayAnswer(subject))
+      throw badRequest(`cannot send heartbeats to ${quoted(subject)}; set beat to an inbox subject of your own`);
     let held = this.held.get(subject);
     if (held === undefined) {
       held = new HeldKeepalive(subject, this.held);

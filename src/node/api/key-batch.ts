@@ -41,7 +41,7 @@ export function prepareKeyBatch(
   const hasKey = target.key !== undefined;
   if (!keyOperations.has(verb as OperationName) && verb !== (hasKey ? 'txn' : 'batch')) {
     throw badRequest(
-      `header ${keyBatchHeader} requires the subject of a key operation, of batch, or of txn with a key`,
+      `header ${keyBatchHeader} is only valid for a single-key operation, a batch, or a txn with a key in the subject`,
     );
   }
   const other = Object.keys(headers).find(
@@ -53,10 +53,16 @@ export function prepareKeyBatch(
   const key = target.key === undefined ? (valid[0]?.asked.key as Buffer) : keyInSubject(target.key, subject);
   for (const item of valid) {
     if (!key.equals(item.asked.key as Buffer)) {
-      throw new RingraftError(hasKey ? 'DENIED' : 'BAD_REQUEST', "a key's batch cannot name another key");
+      throw new RingraftError(
+        hasKey ? 'DENIED' : 'BAD_REQUEST',
+        `all operations of a batch with header ${keyBatchHeader} must have the same key`,
+      );
     }
     if (!permits(verb, hasKey, item)) {
-      throw new RingraftError('DENIED', `a subject of ${verb} does not permit this ${item.operation.name}`);
+      throw new RingraftError(
+        'DENIED',
+        `a batch sent to a ${verb} subject cannot contain this ${item.operation.name}; send it separately`,
+      );
     }
   }
   return { weight: batchWeight(items.length), run: (serving) => run(serving, verb, target.bucket, items) };
@@ -73,7 +79,8 @@ async function run(serving: Serving, verb: string, bucket: string, items: Items)
   const { client, clock, maxPayloadBytes } = serving;
   const beganMs = clock.nowMs();
   const isLeaderless = (await client.bucketNamed(bucket)).merging !== undefined;
-  if (isLeaderless && verb === 'txn') throw badRequest(`bucket ${bucket} is leaderless, and has no transactions`);
+  if (isLeaderless && verb === 'txn')
+    throw badRequest(`bucket ${bucket} is leaderless and does not support transactions`);
   const valid = items.filter(isItem);
   const readers = valid.filter(returnsValue);
   const afterWrites = valid.findLastIndex(({ operation }) => !operation.isRead) + 1;

@@ -4,7 +4,7 @@ import type { Clock, Logger, Timer } from '../../base/index.js';
 const logIntervalMs = 10_000;
 const maxLoggedLength = 300;
 
-export const forbiddenReplyReason = 'the reply subject belongs to the cluster';
+export const forbiddenReplyReason = 'the reply subject is reserved for the cluster';
 
 export class LostWrites {
   total = 0;

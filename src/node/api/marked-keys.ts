@@ -60,18 +60,19 @@ export function markingIn(
   const ttl = headers?.[ttlHeader];
   if (word === undefined && below === undefined && ttl === undefined) return undefined;
   if (below !== undefined && (word !== 'true' || name !== 'del' || !/^\d{1,15}$/.test(below)))
-    throw badRequest(`header ${dropHeader} is a revision, for del with ${markersHeader}: true`);
+    throw badRequest(`header ${dropHeader} must be a revision, and requires del with ${markersHeader}: true`);
   const known = below === undefined ? allowed[name] : ofEveryRequest;
   if (known === undefined || form !== 'raw')
-    throw badRequest(`header ${markersHeader} is for get, put and del with the key in the subject`);
+    throw badRequest(`header ${markersHeader} is only valid for get, put and del with the key in the subject`);
   const isTransient = word === 'transient' && options.purge === true;
-  if (word !== 'true' && !isTransient) throw badRequest(`header ${markersHeader} is true, or transient for a purge`);
+  if (word !== 'true' && !isTransient)
+    throw badRequest(`header ${markersHeader} must be true, or transient for a purge`);
   if (ttl !== undefined && !(isTransient && /^[1-9]\d{0,14}$/.test(ttl)))
     throw badRequest(`header ${ttlHeader} must be a number of milliseconds, and requires ${markersHeader}: transient`);
   const other = Object.keys(options).find((option) => !known.includes(option));
   if (other !== undefined) {
     const header = below === undefined ? markersHeader : dropHeader;
-    throw badRequest(`${fields.nameOf(fieldNames[other] ?? other)} cannot go with header ${header}`);
+    throw badRequest(`${fields.nameOf(fieldNames[other] ?? other)} cannot be combined with header ${header}`);
   }
   return {
     isTransient,
@@ -123,7 +124,7 @@ async function dropVersions(
   if (last === undefined) return 0;
   const { kind, revision } = last;
   if (kind === KeyChange.Put && revision < below) {
-    const message = `header ${dropHeader}: the key has a value of revision ${revision}, which only a delete removes`;
+    const message = `header ${dropHeader}: cannot drop the current value (revision ${revision}); delete the key instead`;
     throw new RingraftError('CONFLICT', message, { happened: 'no', fields: { revision } });
   }
   // A value that is written after the read has a higher revision, and so is spared.
@@ -161,7 +162,8 @@ export async function runMarked(
 ): Promise<Answer> {
   const answer = await onBucket(serving.client, name, async (bucket) => {
     if (bucket.ordered === true) return (request.name === 'get' ? read : write)(serving, bucket, request);
-    if (request.dropBelow !== undefined) throw badRequest(`header ${dropHeader}: bucket ${name} is not ordered`);
+    if (request.dropBelow !== undefined)
+      throw badRequest(`header ${dropHeader} requires an ordered bucket, and ${name} is not ordered`);
     return asUsual();
   });
   if (answer === undefined) throw new RingraftError('NOT_FOUND', missingKeyMessage, { fields: { missing: 'key' } });

@@ -56,7 +56,7 @@ export class NamedRequests {
     const { [onceHeader]: once = '', ...headers } = message.headers ?? {};
     const [, node = '', process, generation, receipt = ''] = headerPattern.exec(once) ?? [];
     if (!isNodeId(node) || !mayAnswer(receipt)) {
-      refuse(message, `header ${onceHeader} is a pass, a space and an inbox subject`);
+      refuse(message, `header ${onceHeader} must be a pass and an inbox subject, separated by a space`);
       return;
     }
     if (node !== nodeId) {
@@ -66,7 +66,8 @@ export class NamedRequests {
     // A copy with an outdated pass is dropped without a response. A refusal would be untrue, because an earlier copy
     // may have been executed.
     if (process !== this.process || Number(generation) < this.generation - 1) {
-      if (message.replyTo === undefined) refuse(message, `the pass in header ${onceHeader} has expired`);
+      if (message.replyTo === undefined)
+        refuse(message, `the pass in header ${onceHeader} has expired; request a new pass`);
       return;
     }
     const isFirst = this.take(receipt);

@@ -54,12 +54,12 @@ function conditionalWrite(description: OperationDescription, fields: Fields): Wr
   const asked = conditions(fields);
   if (condition === 'needed' && !isConditional(asked)) {
     const names = ['expectedRevision', 'ifAbsent', 'expectedValue'].map((name) => fields.nameOf(name));
-    throw badRequest(`cas needs a condition: one of ${names.join(', ')} (revision 0: the key must be absent)`);
+    throw badRequest(`cas requires a condition: one of ${names.join(', ')} (revision 0: the key must be absent)`);
   }
   const options = { ...asked, ...defined<WriteOptions>({ purge, keepTtl }), ...writeOptions(fields) };
   if (hasNoTimeToLive === true && options.ttlMs !== undefined) {
-    const what = description.isOfLease === true ? 'a lease that there is' : 'a deletion';
-    throw badRequest(`${fields.nameOf('ttlMs')} means nothing to ${what}`);
+    const what = description.isOfLease === true ? 'an existing lease' : 'a delete';
+    throw badRequest(`${fields.nameOf('ttlMs')} cannot be set for ${what}`);
   }
   return options;
 }

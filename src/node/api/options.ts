@@ -25,7 +25,7 @@ function consistencyOf(fields: Fields): Consistency | undefined {
   if (text === undefined) return undefined;
   const found = consistencies.find((consistency) => consistency === text);
   if (found === undefined)
-    throw badRequest(`unknown consistency ${quoted(text)}; there are ${consistencies.join(', ')}`);
+    throw badRequest(`unknown consistency ${quoted(text)}; it must be one of ${consistencies.join(', ')}`);
   return found;
 }
 

@@ -89,10 +89,12 @@ export class ProtobufBody implements Fields {
 
   finish(): void {
     if (hasUnknownFields(this.message))
-      throw badRequest('the body has a field of an unknown number, or of another type');
+      throw badRequest(
+        'the protobuf body has a field with an unknown number or the wrong type; compare it with service.proto',
+      );
     const name = this.unread > 0 ? this.unasked() : undefined;
     if (name === undefined) return;
     const known = [...new Set(this.asked)].map((each) => this.nameOf(each));
-    throw badRequest(`field ${this.nameOf(name)} means nothing here; known are ${known.join(', ')}`);
+    throw badRequest(`field ${this.nameOf(name)} does not apply to this operation; valid fields: ${known.join(', ')}`);
   }
 }

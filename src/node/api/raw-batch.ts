@@ -39,7 +39,7 @@ function prepareWrite(endpoint: string, { op, headers, payload }: RawWrite, fiel
   const marking = markingIn(headers, op, given, fields, 'raw');
   const isPermitted = endpoint === 'txn' ? isWithinTransactionRights(op, given) : endpoint === op;
   if (!isPermitted || marking?.dropBelow !== undefined)
-    throw badRequest(`a batch on ${endpoint} cannot contain this ${op}`);
+    throw badRequest(`a batch sent to a ${endpoint} subject cannot contain this ${op}; send it separately`);
   const options = { ...given, [callOrder]: parseOrder(headers[orderHeader] ?? '', 1)[0] };
   return async (client, bucket) => {
     if (marking === undefined || bucket.ordered !== true)
@@ -56,7 +56,8 @@ function operatingError(error: unknown): RingraftError {
 
 async function run({ client, onLostWrite }: Serving, name: string, starts: readonly Start[]): Promise<Answer> {
   const outcomes = await onBucket(client, name, async (bucket) => {
-    if (bucket.merging !== undefined) throw badRequest(`header ${rawBatchHeader}: bucket ${name} is leaderless`);
+    if (bucket.merging !== undefined)
+      throw badRequest(`bucket ${name} is leaderless and does not support header ${rawBatchHeader}`);
     const all = await Promise.all(
       inOrder(client, () => starts.map((start) => start(client, bucket).catch(operatingError))),
     );
@@ -85,7 +86,9 @@ export function prepareRawBatch(
     throw badRequest(`header ${rawBatchHeader} must be true, and requires put, del or txn with the key in the subject`);
   const other = Object.keys(headers).find((name) => name !== rawBatchHeader && /^(kv|ringraft)-/i.test(name));
   if (other !== undefined)
-    throw badRequest(`header ${quoted(other)} cannot be combined with ${rawBatchHeader}: give it to each write`);
+    throw badRequest(
+      `header ${quoted(other)} cannot be combined with ${rawBatchHeader}; set it on each write of the batch`,
+    );
   const starts = decodeRawBatch(message.payload).map((write): Start => {
     const shape = { subject: 'key', body: write.op === 'put' ? 'value' : undefined } as const;
     const fields = new RawRequest(shape, key, { ...message, headers: write.headers, payload: write.payload });

@@ -49,7 +49,9 @@ export class RawRequest implements Fields {
     this.asked.add(header);
     const text = Object.hasOwn(this.headers, header) ? this.headers[header] : undefined;
     if (text?.includes(lostBytes))
-      throw badRequest(`header ${header} is not UTF-8; bytes go into ${header}-B64, where there is one`);
+      throw badRequest(
+        `header ${header} is not valid UTF-8; send binary data as base64 in ${header}-B64, if that header exists`,
+      );
     return text;
   }
 
@@ -66,7 +68,7 @@ export class RawRequest implements Fields {
     const text = this.header(name);
     if (text === undefined || text === 'true') return text === undefined ? undefined : true;
     if (text === 'false') return false;
-    throw badRequest(`${this.nameOf(name)} is neither true nor false`);
+    throw badRequest(`${this.nameOf(name)} must be true or false`);
   }
 
   integer(name: string, min: number): number | undefined {
@@ -74,7 +76,7 @@ export class RawRequest implements Fields {
     const header = this.header(name);
     const isBody = this.shape.body === name && payload.length > 0;
     this.isBodyTaken ||= isBody;
-    if (isBody && header !== undefined) throw badRequest(`the body and ${this.nameOf(name)} exclude each other`);
+    if (isBody && header !== undefined) throw badRequest(`${this.nameOf(name)} cannot be combined with a body`);
     const text = isBody ? payload.toString('latin1').trim() : header;
     if (text === undefined) return undefined;
     return checkedInteger(this, name, /^-?\d{1,16}$/.test(text) ? Number(text) : Number.NaN, min);
@@ -90,7 +92,7 @@ export class RawRequest implements Fields {
     if (header === undefined) return undefined;
     const text = this.take(header);
     const base64 = this.take(`${header}-B64`);
-    if (text !== undefined && base64 !== undefined) throw badRequest(`${header} and ${header}-B64 exclude each other`);
+    if (text !== undefined && base64 !== undefined) throw badRequest(`${header} cannot be combined with ${header}-B64`);
     if (base64 !== undefined) return fromBase64(base64, `header ${header}-B64`);
     return text === undefined ? undefined : Buffer.from(text);
   }
@@ -119,10 +121,10 @@ export class RawRequest implements Fields {
   finish(): void {
     const header = this.unasked();
     if (header !== undefined) {
-      throw badRequest(`unknown header ${quoted(header)}; known here: ${[...this.asked].join(', ')}`);
+      throw badRequest(`unknown header ${quoted(header)}; valid headers: ${[...this.asked].join(', ')}`);
     }
     if (this.message.payload.length > 0 && !this.isBodyTaken) {
-      throw badRequest('this operation takes no body when the key is in the subject');
+      throw badRequest('the body must be empty for this operation when the key is in the subject');
     }
   }
 }

@@ -75,7 +75,9 @@ export function fieldsOf(endpoint: Endpoint, target: Target, form: Form, message
   switch (form) {
     case 'raw':
       if (endpoint.raw === undefined) {
-        throw badRequest(`${endpoint.name} takes the bucket in the subject, and everything else in the body`);
+        throw badRequest(
+          `${endpoint.name} does not accept a key in the subject; end the subject with the bucket, and send the rest in the body`,
+        );
       }
       return new RawRequest(endpoint.raw, target.key ?? '', message);
     case 'protobuf':
@@ -84,7 +86,7 @@ export function fieldsOf(endpoint: Endpoint, target: Target, form: Form, message
       const type = contentTypeOf(message);
       if (type !== undefined && type !== 'application/json') {
         throw badRequest(
-          `Content-Type ${quoted(type)} is not served; a body is application/json or application/protobuf`,
+          `unsupported Content-Type ${quoted(type)}; it must be application/json or application/protobuf`,
         );
       }
       const body = payload.length === 0 && endpoint.mayBeEmpty ? Buffer.from('{}') : payload;

@@ -32,7 +32,7 @@ const minCostlyRequests = 128;
 /** A leader reads only a few versions at a time, and drops a read that waits for half a second. */
 const maxSequenceGets = 32;
 
-const tooMuchWaits = new RingraftError('BUSY', 'too much waits to be sent from this node');
+const tooMuchWaits = new RingraftError('BUSY', 'this node has too many responses waiting to be sent; retry later');
 
 export class Responder {
   /** For single-key requests and batches. */
@@ -139,9 +139,9 @@ export class Responder {
     if (bytes > maxPayloadBytes) {
       const error = new RingraftError(
         'TOO_LARGE',
-        `the answer does not fit into a message of ${maxPayloadBytes} bytes: it ${responseNeedsWords(bytes)}; ${hint}`,
+        `the response does not fit into a message of ${maxPayloadBytes} bytes: it ${responseNeedsWords(bytes)}; ${hint}`,
       );
-      throw isRead ? error : afterEffect(error, 'the request was carried out');
+      throw isRead ? error : afterEffect(error, 'the request was executed');
     }
     const options = status === undefined ? { headers } : { headers, status };
     if (payload.length >= minLargeBytes) return this.sendInTurn(replyTo, payload, options, isRead);

@@ -19,7 +19,7 @@ export function askedSnapshot(fields: Fields, options: ScanOptions): AskedSnapsh
   const isAsked = fields.boolean('snapshot');
   const id = fields.string('snapshotId');
   if (id !== undefined && isAsked === false) {
-    throw badRequest(`${fields.nameOf('snapshotId')} needs a snapshot, but ${fields.nameOf('snapshot')} is false`);
+    throw badRequest(`${fields.nameOf('snapshotId')} cannot be used when ${fields.nameOf('snapshot')} is false`);
   }
   if (id === undefined && isAsked !== true) return undefined;
   checkSnapshotLevel(options);
@@ -62,9 +62,10 @@ const releaserOf = (tell: (notice: 'release') => Promise<void>) => ({
 export function prepareNotice(fields: Fields, bucket: string, response: () => Answer): Work | undefined {
   const [first, second] = (['renew', 'release'] as const).filter((name) => fields.boolean(name) === true);
   if (first === undefined) return undefined;
-  if (second !== undefined) throw badRequest(`${fields.nameOf(first)} and ${fields.nameOf(second)} exclude each other`);
+  if (second !== undefined)
+    throw badRequest(`${fields.nameOf(first)} cannot be combined with ${fields.nameOf(second)}`);
   const id = fields.string('snapshotId');
-  if (id === undefined) throw badRequest(`${fields.nameOf(first)} needs ${fields.nameOf('snapshotId')}`);
+  if (id === undefined) throw badRequest(`${fields.nameOf(first)} requires ${fields.nameOf('snapshotId')}`);
   // A caller with rights to some keys must name them in the subject of every request.
   fields.bytes('prefix');
   fields.finish();

@@ -34,7 +34,7 @@ export function rangeOptions(fields: Fields): Omit<ScanOptions, 'gte' | 'lt'> {
   const prefix = fields.bytes('prefix');
   const consistency = fields.string('consistency');
   if (consistency !== undefined && consistency !== 'linearizable' && consistency !== 'one') {
-    throw badRequest(`a scan is linearizable or of level one, not ${quoted(consistency)}`);
+    throw badRequest(`the consistency of a scan must be linearizable or one, not ${quoted(consistency)}`);
   }
   const available = fields.boolean('available');
   return defined<ScanOptions>({ prefix, consistency, available, timeoutMs: timeoutOf(fields) });
@@ -43,7 +43,7 @@ export function rangeOptions(fields: Fields): Omit<ScanOptions, 'gte' | 'lt'> {
 export function scanLimitOf(fields: Fields): number {
   const limit = fields.integer('limit', 1) ?? defaultScanLimit;
   if (limit <= maxScanLimit) return limit;
-  throw badRequest(`a scan gives at most ${maxScanLimit} keys a request, not ${limit}`);
+  throw badRequest(`limit must be at most ${maxScanLimit}, not ${limit}; read more keys page by page`);
 }
 
 /** `after` resumes after a key of an earlier page, in the direction of the scan. */
@@ -65,7 +65,9 @@ export function prepareScan(fields: Fields, bucket: string, form: Form): Work {
   // A caller that only repeats `snapshot` would get each page from another moment, and not know it.
   if (asked !== undefined && asked.id === undefined && fields.bytes('after') !== undefined) {
     const id = fields.nameOf('snapshotId');
-    throw badRequest(`the next page of a snapshot needs ${id}; a new snapshot takes gte or lt instead of after`);
+    throw badRequest(
+      `the next page of a read snapshot requires ${id}; to start a new snapshot at a key, use gte or lt instead of after`,
+    );
   }
   fields.finish();
   const run = (serving: Serving): Promise<Answer> =>
@@ -103,7 +105,10 @@ async function scan(
 }
 
 const noItemFits = (): RingraftError =>
-  new RingraftError('TOO_LARGE', 'an item of the scan does not fit into a message (max_payload); read it by its key');
+  new RingraftError(
+    'TOO_LARGE',
+    'an item of the scan does not fit into a NATS message (max_payload); scan keys only, and get the value separately',
+  );
 
 /** Tracks the weakest consistency level at which any part of the response was served. */
 export class ScanLevel {

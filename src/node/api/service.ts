@@ -105,7 +105,7 @@ export function startService(bus: Bus, client: RingraftClient, options: ServiceO
 /** An endpoint, with its handler for admission control. */
 type Route = Served & RequestHandler;
 
-const narrowestForm = 'the form with the key in the subject needs the least room';
+const narrowestForm = 'a request with the key in the subject gets the smallest response';
 
 class KvService implements Service {
   private readonly clock: Clock;

@@ -31,12 +31,12 @@ const weightOf = (operations: number): number =>
 
 const refusingOldValue = (item: Items[number]): Items[number] =>
   isItem(item) && item.operation.tellsOldValue
-    ? badRequest(`a streamed batch has no space for the value of ${item.operation.name}`)
+    ? badRequest(`a streamed batch cannot return the value of ${item.operation.name}; send it separately`)
     : item;
 
 export function prepareStreamedBatch(fields: Fields, bucket: string, form: Form, headers: BusHeaders): Work {
-  if (headers[streamedHeader] !== 'true') throw badRequest(`header ${streamedHeader} is true, or absent`);
-  if (form !== 'protobuf') throw badRequest(`header ${streamedHeader} needs a protobuf body`);
+  if (headers[streamedHeader] !== 'true') throw badRequest(`header ${streamedHeader} must be true, or absent`);
+  if (form !== 'protobuf') throw badRequest(`header ${streamedHeader} requires a protobuf body`);
   const items = parseItems(fields, headers).map(refusingOldValue);
   return {
     weight: weightOf(items.length),

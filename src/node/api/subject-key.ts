@@ -7,7 +7,7 @@ export function keyInSubject(key: string, subject: string, what: 'key' | 'prefix
   const unfit = unfitForSubject(key);
   if (unfit === undefined) return Buffer.from(key);
   const other = subject.slice(0, subject.length - key.length - 1);
-  throw badRequest(`a ${what} with ${unfit} does not fit into a subject: give it to ${other}, in the body`);
+  throw badRequest(`a ${what} with ${unfit} cannot be part of a subject; send it in the body of a request to ${other}`);
 }
 
 /**

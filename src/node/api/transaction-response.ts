@@ -74,7 +74,7 @@ export function transactionAnswer(form: Form, done: TransactionResult, maxPayloa
   const whole = encode(form, succeeded, fields);
   if (fits(whole)) return { payload: whole, headers };
   if (!results.some(isWrite)) {
-    const message = `what the transaction reads does not fit into a message of ${maxPayloadBytes} bytes; nothing was changed`;
+    const message = `the values that the transaction reads exceed the message limit of ${maxPayloadBytes} bytes, so nothing was changed; read fewer keys`;
     throw new RingraftError('TOO_LARGE', message);
   }
   // The keys can be dropped, because the order of the results identifies them.

@@ -47,17 +47,23 @@ function keyOf(fields: Fields, allowed: Allowed): { readonly bucket: string; rea
   const bucket = fields.string('bucket') ?? (allowed.size === 1 ? allowed.keys().next().value : undefined);
   if (bucket === undefined) {
     throw badRequest(
-      `${fields.nameOf('bucket')} is missing: the subject names ${allowed.size === 0 ? 'none' : 'several'}`,
+      `${fields.nameOf('bucket')} is required, because the subject names ${allowed.size === 0 ? 'no bucket' : 'several buckets'}`,
     );
   }
   if (allowed.size === 0) return { bucket, key };
   const prefix = allowed.get(bucket);
   if (prefix === undefined) {
     const buckets = `${allowed.size === 1 ? 'bucket' : 'buckets'} ${[...allowed.keys()].join(', ')}`;
-    throw new RingraftError('DENIED', `the subject allows keys of ${buckets} alone, not of ${quoted(bucket)}`);
+    throw new RingraftError(
+      'DENIED',
+      `the transaction uses bucket ${quoted(bucket)}, but its subject allows only ${buckets}`,
+    );
   }
   if (!key.subarray(0, prefix.length).equals(prefix)) {
-    throw new RingraftError('DENIED', `the subject allows keys that begin with ${quoted(prefix.toString())} alone`);
+    throw new RingraftError(
+      'DENIED',
+      `the subject of the transaction allows only keys that begin with ${quoted(prefix.toString())}`,
+    );
   }
   return { bucket, key };
 }
@@ -89,7 +95,7 @@ function workOf(fields: Fields, allowed: Allowed): TransactionWork {
   const op = transactionWords.get(name ?? '');
   if (op === undefined) {
     const said = name === undefined ? `${fields.nameOf('op')} is missing` : `unknown op ${quoted(name)}`;
-    throw badRequest(`${said}; a transaction has ${[...transactionWords.keys()].join(', ')}`);
+    throw badRequest(`${said}; in a transaction it must be one of ${[...transactionWords.keys()].join(', ')}`);
   }
   const takesValue = op === 'put' || op === 'append';
   const work = {
@@ -144,7 +150,7 @@ export function prepareTransaction(
   if (batch.length > maxPipelinedTransactions) {
     throw new RingraftError(
       'TOO_LARGE',
-      `a batch has at most ${maxPipelinedTransactions} transactions, not ${batch.length}`,
+      `a batch can have at most ${maxPipelinedTransactions} transactions, not ${batch.length}`,
     );
   }
   return parseBatch(batch, context, orders);

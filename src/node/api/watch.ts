@@ -41,7 +41,9 @@ const maxUnaskedTokenInHeader = 4096;
 function beatOf(fields: Fields): string | undefined {
   const beat = fields.string('beat');
   if (beat === undefined || (/^[^\s.*>]+(\.[^\s.*>]+)*$/.test(beat) && beat.length <= maxBeatLength)) return beat;
-  throw badRequest(`${fields.nameOf('beat')} ${quoted(beat)} is no subject of at most ${maxBeatLength} characters`);
+  throw badRequest(
+    `${fields.nameOf('beat')} must be a subject without wildcards of at most ${maxBeatLength} characters, not ${quoted(beat)}`,
+  );
 }
 
 /**
@@ -53,17 +55,20 @@ function lineageOf(fields: Fields, headers: BusMessage['headers']): boolean | un
   const header = headers?.[lineageHeader];
   if (header === undefined) return field;
   if (header !== 'true' && header !== 'false' && header !== strictLineage) {
-    throw badRequest(`header ${lineageHeader} is not true, false or ${strictLineage}`);
+    throw badRequest(`header ${lineageHeader} must be true, false or ${strictLineage}`);
   }
-  if (field === (header === 'false')) throw badRequest(`lineage and header ${lineageHeader} contradict each other`);
+  if (field === (header === 'false'))
+    throw badRequest(`the field lineage contradicts header ${lineageHeader}; send only one of them`);
   return header !== 'false';
 }
 
 function isFromNowIn(headers: BusMessage['headers'], since: string | undefined): boolean {
   const header = headers?.[updatesOnlyHeader] ?? 'false';
-  if (header !== 'true' && header !== 'false') throw badRequest(`header ${updatesOnlyHeader} is not true or false`);
+  if (header !== 'true' && header !== 'false') throw badRequest(`header ${updatesOnlyHeader} must be true or false`);
   if (header === 'true' && since !== undefined)
-    throw badRequest(`header ${updatesOnlyHeader} is for a request without a token`);
+    throw badRequest(
+      `header ${updatesOnlyHeader} cannot be combined with a resume token; send it only with the first request`,
+    );
   return header === 'true';
 }
 
@@ -71,7 +76,7 @@ function versionsIn(headers: BusMessage['headers']): WatchedVersions | undefined
   const header = headers?.[versionsHeader];
   const versions = watchedVersions.find((word) => word === header);
   if (versions === header) return versions;
-  throw badRequest(`header ${versionsHeader} is none of ${watchedVersions.join(', ')}`);
+  throw badRequest(`header ${versionsHeader} must be one of ${watchedVersions.join(', ')}`);
 }
 
 export function prepareWatch(
@@ -110,12 +115,13 @@ export function prepareWatch(
   fields.finish();
   if (filter !== undefined && (isExact || isForSite)) {
     throw badRequest(
-      `${fields.nameOf('filter')} and ${fields.nameOf(isExact ? 'exact' : 'forSite')} exclude each other`,
+      `${fields.nameOf('filter')} cannot be combined with ${fields.nameOf(isExact ? 'exact' : 'forSite')}`,
     );
   }
   if (offer !== undefined && (isForSite || isStrict))
     throw badRequest(`header ${streamHeader} cannot be used by a mirror`);
-  if (isExact && prefix.length === 0) throw badRequest(`${fields.nameOf('exact')}: there is no key`);
+  if (isExact && prefix.length === 0)
+    throw badRequest(`${fields.nameOf('exact')} requires the key to watch as the prefix`);
   // The request's fields are not retained while the watcher waits, because there may be thousands of watchers.
   const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: WaitingRequest): void => {
     if (beat !== undefined) request.hold(beats.hold(beat));

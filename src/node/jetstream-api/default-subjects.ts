@@ -60,7 +60,9 @@ export class DefaultSubjects {
     if (noResponders || other === this.parts.cluster) this.serve();
     else
       this.refuse(
-        other === undefined ? 'JetStream answers on another server' : `cluster ${other.slice(0, 64)} answers them`,
+        other === undefined
+          ? 'another nats-server has JetStream'
+          : `cluster ${other.slice(0, 64)} already serves these subjects`,
       );
   }
 

@@ -41,11 +41,14 @@ export class MessageSearch {
     const after = Math.min(first.after ?? 0, 2 ** 48);
     for (let query = { ...retainedVersions, ...first, after }; ; ) {
       if (this.parts.clock.nowMs() >= this.endsMs)
-        throw new RingraftError('TIMEOUT', 'the search took too long: begin the subjects with the same tokens');
+        throw new RingraftError(
+          'TIMEOUT',
+          'the search timed out; use subjects that share a longer prefix before any wildcard',
+        );
       const page = await this.parts.ordered.read(this.bucket, selection, query, readMs);
       // A first page diverges only if it begins beyond the newest revision.
       if (page.isDiverged && query.after === after) return;
-      if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back');
+      if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
       const versions = messagesIn(page, this.bucket).filter(({ key }) => selects(key.toString()));
       yield { ...page, versions };
       if (page.upTo >= page.head.revision) return;

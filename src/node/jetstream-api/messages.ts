@@ -103,7 +103,7 @@ export async function* outlinePages(
   let query = { ...retainedVersions, withoutValues: true, ...first };
   for (let last: number | undefined; last === undefined || query.after < last; ) {
     const page = await reads.read(bucket, selection, query, readMs);
-    if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back');
+    if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
     last ??= page.head.revision;
     yield page;
     query = { ...query, ...positionAfter(page), maxCount: retainedVersions.maxCount };

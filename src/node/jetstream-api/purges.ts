@@ -107,14 +107,17 @@ export async function purgeStream(parts: WriteParts, stream: string, request: Pu
   if (name === undefined) return noStream;
   const [subject, seq, keep] = [request.filter || '>', request.seq ?? 0, request.keep ?? 0];
   if (!isCount(seq) || !isCount(keep) || (seq > 0 && keep > 0))
-    return badRequest('a purge has one number: seq or keep');
+    return badRequest('seq and keep must be non-negative integers, and cannot be combined');
   const pattern = subject === '>' ? subject : typeof subject === 'string' ? keyOf(subject, name) : undefined;
   if (pattern === undefined || unfitForSubject(pattern) !== undefined || /(?:^|\.)>\./.test(pattern))
-    return badRequest(`a filter is a valid subject that begins with $KV.${name}.`);
+    return badRequest(`a filter must be a valid subject that begins with $KV.${name}.`);
   return onBucket(parts.client, name, async (bucket) => {
     if (!isOrdered(bucket)) {
-      const instead = `kvctl -b ${name} del --prefix removes the keys there are`;
-      return unserved('STREAM.PURGE', `nothing is left of deleted keys that could be purged; ${instead}`);
+      const instead = `to delete existing keys, use kvctl -b ${name} del --prefix PREFIX`;
+      return unserved(
+        'STREAM.PURGE',
+        `only an ordered bucket can be purged, because other buckets keep no markers of deleted keys; ${instead}`,
+      );
     }
     if (echoedIn(bucket)?.deny_purge === true) return unserved('STREAM.PURGE', 'stream purge not permitted');
     const keys = await listed(parts, bucket, filterOfAll([pattern]));

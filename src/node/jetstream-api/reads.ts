@@ -71,9 +71,9 @@ export type Found = Pick<Version, 'revision' | 'value'> & {
 };
 
 const bySequence =
-  'a sequence alone finds no value in a bucket that is not ordered, and the request names no key: leave the revision out, or use an ordered bucket';
+  'a get by revision without a key requires an ordered bucket; omit the revision, or use an ordered bucket';
 const withoutWildcards = badRequest(
-  'in a bucket that is not ordered, a value is asked for by its whole subject, without wildcards',
+  'a get with wildcards requires an ordered bucket; give the full subject of the key',
 );
 
 /** The filter for those subjects that can match in the bucket. Undefined if there are none. */
@@ -115,7 +115,7 @@ export async function findMessage(
 ): Promise<Found | Refusal> {
   const subject = query.last_by_subj ?? query.next_by_subj;
   // The response repeats the subject in a header.
-  if (hasLineBreak(subject ?? '')) return badRequest('a subject has no line break');
+  if (hasLineBreak(subject ?? '')) return badRequest('a subject cannot contain a line break');
   return readStream(parts, operation, stream, async (bucket) => {
     if (isOrdered(bucket))
       return query.last_by_subj === undefined
@@ -157,7 +157,11 @@ function messageOf(bucket: OrderedBucket, key: string, version: Version & Pick<K
 export function foundOf(bucket: OrderedBucket, version: KeyVersion): Found {
   if (lacksValue(version)) throw new RingraftError('TOO_LARGE', unsendableWords(version.valueBytes));
   const key = version.key.toString();
-  if (hasLineBreak(key)) throw new RingraftError('BAD_REQUEST', 'the key has a line break, so it cannot be a subject');
+  if (hasLineBreak(key))
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'the key has a line break, so it cannot be a subject; read it through the NATS API',
+    );
   return messageOf(bucket, key, version);
 }
 
@@ -173,7 +177,7 @@ async function lastMessage(
   if (exact !== undefined && exact.mark !== Mark.Hidden) return messageOf(bucket, key as string, exact);
   // NATS lets a user with a permission for one token (`*`) publish to `>`.
   if (isInSubject && subject.split('.').includes('>'))
-    return badRequest('the subject of a request cannot have >: put last_by_subj into the body, or use *');
+    return badRequest('the subject of a request cannot contain ">"; put last_by_subj into the body, or use *');
   const filter = hasWildcards(subject) ? filterIn(bucket, [subject]) : undefined;
   const version = filter && (await new MessageSearch(parts, bucket).last(filter)).version;
   return version === undefined ? noMessage : foundOf(bucket, version);

@@ -21,7 +21,7 @@ const types = {
   flag: { expected: 'a boolean', fits: (value: unknown) => typeof value === 'boolean' },
   number: { expected: 'a number', fits: (value: unknown) => typeof value === 'number' },
   count: {
-    expected: 'an integer from 0',
+    expected: 'a non-negative integer',
     fits: (value: unknown) => Number.isInteger(value) && (value as number) >= 0,
   },
   time: {

@@ -112,15 +112,17 @@ const bucketIn = (rest: string): string =>
 
 /** For each unsupported request, a message that says what to use instead. */
 const refusals: Readonly<Record<string, (bucket: string) => string>> = {
-  CONSUMER: () => 'only ephemeral consumers are served, with CREATE, INFO, NAMES, DELETE and MSG.NEXT',
-  'STREAM.MSG.DELETE': (bucket) => `a value is removed by its key: kv.del.${bucket}`,
+  CONSUMER: () => 'only ephemeral consumers are supported, with CREATE, INFO, NAMES, DELETE and MSG.NEXT',
+  'STREAM.MSG.DELETE': (bucket) =>
+    `deleting a single message is not supported; delete its key instead, for example with kv.del.${bucket}`,
 };
 
 function refused(operation: string): Refusal {
   const [first, sentence] = Object.entries(refusals).find(([name]) => operation.startsWith(`${name}.`)) ?? [];
   const bucket = bucketIn(operation.slice((first ?? '').length));
   const text =
-    sentence?.(bucket) ?? 'this is not served: the domain has key-value buckets of Ringraft, and nothing else';
+    sentence?.(bucket) ??
+    'unsupported JetStream request: this domain is served by Ringraft, which has only key-value buckets';
   return unserved(operation, text);
 }
 
@@ -246,7 +248,7 @@ async function apiCall(asking: HandlerParts, asked: string, message: BusMessage)
   if (operation === undefined) return jsonAnswer(refused(asked));
   if (lacksRequiredLevel(message.headers)) return apiAnswer(operation, levelRequired);
   const body = bodyOf(message);
-  if (body === undefined) return apiAnswer(operation, invalidJson('the request is not an object'));
+  if (body === undefined) return apiAnswer(operation, invalidJson('the request must be an object'));
   const rest = asked.slice(operation.length + 1);
   const { [operation]: handler } = handlers;
   if (handler === undefined) return storedMessage(asking, rest, body);

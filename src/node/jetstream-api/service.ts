@@ -75,14 +75,14 @@ type Route = {
 
 /** This many pull requests and answers to flow control at a time skip admission: a refusal stalls a reader. */
 const maxInFlightForFlow = 8192;
-const narrowestForm = 'clients that ask directly (allow_direct) need the least room';
+const narrowestForm = 'a direct get (allow_direct) has the smallest response';
 const ignoredRoot = `${jetStreamRoot(undefined)}$KV.`;
 
 const isDefaultWrite = ({ subject }: BusMessage): boolean => subject.startsWith('$KV.');
 
 function warnOfSameDomain(bus: Bus, domain: string, logger: Logger): void {
   if (bus.streamDomain !== domain) return;
-  const what = `nats-server has the JetStream domain ${domain} itself, and answers its requests before this cluster could`;
+  const what = `nats-server has the JetStream domain ${domain} itself, so this cluster cannot serve JetStream clients in it`;
   logger.warn({ domain }, `${what}: set jetstreamDomain to a different name`);
 }
 

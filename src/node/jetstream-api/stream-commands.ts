@@ -45,7 +45,7 @@ type Operation = 'STREAM.CREATE' | 'STREAM.UPDATE';
 
 /** Clients wait five seconds. */
 const managerMs = 4500;
-const orAllow = 'or sets jetstreamManagesBuckets';
+const orAllow = 'or set jetstreamManagesBuckets in the configuration of the nodes';
 
 export async function configureStream(
   parts: StreamParts,
@@ -58,14 +58,14 @@ export async function configureStream(
   if (config.mirror_direct && !config.mirror) return mirrorDirectWithoutMirror;
   const name = bucketOf(stream);
   if (name === undefined) {
-    return unserved(operation, 'Ringraft keeps no streams: only key-value buckets are served in this domain');
+    return unserved(operation, 'Ringraft does not support streams: this domain has only key-value buckets');
   }
   const { map } = await parts.client.map();
   const known = liveBucket(map.buckets, name);
   if (known === undefined && !parts.managesBuckets) {
     return unserved(
       operation,
-      `there is no bucket ${name}; an administrator makes it: kvctl bucket create ${name}, ${orAllow}`,
+      `bucket ${name} does not exist, and JetStream clients may not create buckets; run kvctl bucket create ${name}, ${orAllow}`,
     );
   }
   if (known?.merging !== undefined) return leaderlessRefusal(operation, known);
@@ -115,9 +115,7 @@ async function unchanged(
   const { name } = bucket;
   const different = differences(config, wanted, bucket, parts.managesBuckets);
   if (different.length === 0) return infoOf(bucket, map, parts);
-  const how = parts.managesBuckets
-    ? 'Update it instead'
-    : `An administrator changes it: kvctl bucket config ${name}, ${orAllow}`;
+  const how = parts.managesBuckets ? 'Update it instead' : `To change it, run kvctl bucket config ${name}, ${orAllow}`;
   return otherConfiguration(`${different.join('; ')}. ${how}`);
 }
 
@@ -126,7 +124,7 @@ export async function deleteStream({ client, managesBuckets }: StreamParts, stre
   if (!managesBuckets) {
     return unserved(
       'STREAM.DELETE',
-      `an administrator removes a bucket: kvctl bucket rm ${name ?? '<bucket>'}, ${orAllow}`,
+      `JetStream clients may not remove buckets; run kvctl bucket rm ${name ?? '<bucket>'}, ${orAllow}`,
     );
   }
   const bucket = name === undefined ? undefined : liveBucket((await client.map()).map.buckets, name);

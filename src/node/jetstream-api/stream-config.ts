@@ -70,7 +70,7 @@ const limitOf = (value: unknown): number => Math.max(0, (value ?? 0) as number);
 /** The manager checks the ranges of the numbers. */
 export function wantedSettings(config: StreamConfig): WantedSettings | Refusal {
   const notNumber = numberFields.find((name) => typeof (config[name] ?? 0) !== 'number');
-  if (notNumber !== undefined) return badRequest(`${notNumber} is not a number`);
+  if (notNumber !== undefined) return badRequest(`${notNumber} must be a number`);
   const mistyped = mistypedField(config);
   if (mistyped !== undefined) return badRequest(`${mistyped} has the wrong type`);
   const misspelt = misspeltField(config);
@@ -98,14 +98,14 @@ export function whyUnserved(bucket: string, config: StreamConfig, replication: n
   const { subjects, retention, max_msgs_per_subject: versions, num_replicas: replicas } = config;
   const subject = subjectOf(bucket, '>');
   const field = unservedFields.find((field) => isSet(config[field]));
-  if (field !== undefined) return `a bucket of Ringraft has no ${field}`;
-  if (!isDeepStrictEqual(subjects ?? [subject], [subject])) return `the only subject of this bucket is ${subject}`;
-  if ((retention ?? 'limits') !== 'limits') return 'the retention of a bucket is limits';
+  if (field !== undefined) return `Ringraft does not support the stream setting ${field}`;
+  if (!isDeepStrictEqual(subjects ?? [subject], [subject])) return `subjects must contain only ${subject}`;
+  if ((retention ?? 'limits') !== 'limits') return 'retention must be "limits"';
   const limit = ['max_msgs', 'max_consumers'].find((field) => limitOf(config[field]) > 0);
-  if (limit !== undefined) return `a bucket of Ringraft has no ${limit}`;
-  if (limitOf(versions ?? 1) === 0) return 'max_msgs_per_subject must be set: a bucket has no unlimited history';
+  if (limit !== undefined) return `Ringraft does not support the stream setting ${limit}`;
+  if (limitOf(versions ?? 1) === 0) return 'max_msgs_per_subject must be set: unlimited history is not supported';
   if (limitOf(replicas) > replication)
-    return `every bucket of this cluster has ${replication} replicas, not ${replicas}`;
+    return `num_replicas must be at most ${replication}, the replication factor of this cluster, not ${replicas}`;
   return undefined;
 }
 
@@ -124,14 +124,13 @@ export function differences(
   const differs = (asked: unknown, actual: unknown): boolean =>
     (echoed !== undefined || Boolean(asked)) && !isDeepStrictEqual(asked, actual);
   const found: string[] = [];
-  if (wanted.ttlMs !== ttlMs)
-    found.push(`its time to live is ${ttlMs === 0 ? 'none' : `${ttlMs} ms`}, not ${wanted.ttlMs} ms`);
+  if (wanted.ttlMs !== ttlMs) found.push(`its TTL is ${ttlMs === 0 ? 'none' : `${ttlMs} ms`}, not ${wanted.ttlMs} ms`);
   if (wanted.history !== history) found.push(`its history is ${history}, not ${wanted.history}`);
   if (differs(wanted.maxValueBytes, maxValueBytes))
     found.push(`its maximum value size is ${maxValueBytes || 'not set'}, not ${wanted.maxValueBytes || 'unlimited'}`);
   if (differs(wanted.maxBytes, maxBytes))
     found.push(`its maximum size is ${maxBytes || 'not set'}, not ${wanted.maxBytes || 'unlimited'}`);
-  if (bucket.ordered === true && wanted.markerTtlMs !== bucket.markerTtlMs) found.push('its markers have another TTL');
+  if (bucket.ordered === true && wanted.markerTtlMs !== bucket.markerTtlMs) found.push('its marker TTL differs');
   if (differs(wanted.description, bucket.description)) found.push('its description differs');
   if (differs(wanted.metadata, withoutLevels(withoutEcho(bucket.metadata)))) found.push('its metadata differs');
   const asked = echoedOf(config);

@@ -126,8 +126,8 @@ export async function streamInfo(
     const { num_subjects: keys, num_deleted: gaps }: State = info.state;
     // A user that is limited to some keys may ask for the info.
     if (request.subjects_filter && keys)
-      return badRequest('subjects_filter is not served: list the keys with a consumer');
-    if (request.deleted_details && gaps) return badRequest('deleted_details is not served');
+      return badRequest('subjects_filter is not supported: list the keys with a consumer');
+    if (request.deleted_details && gaps) return badRequest('deleted_details is not supported');
     // A manager of release 0.3 does not check the origin of a bucket, so only this field stops that release's `kvctl move-in`.
     return supports(levelOf(map), 'declaredBuckets') ? info : { ...info, served_by: 'ringraft' };
   });

@@ -47,7 +47,7 @@ export function keyOf(subject: string, bucket: string): string | undefined {
 export const leaderlessRefusal = (operation: string, { name }: MapBucket): Refusal =>
   unserved(
     operation,
-    `bucket ${name} is leaderless: its values have no sequence; kv.get.${name} and kv.put.${name} serve it`,
+    `bucket ${name} is leaderless, which JetStream clients cannot use; use the NATS API instead (kv.get.${name}, kv.put.${name})`,
   );
 
 export type StreamParts = {

@@ -59,8 +59,7 @@ function refusalOf(bucket: string, key: string, headers: BusHeaders): Refusal | 
   const unknown = Object.keys(headers).find(
     (name) => /^nats-(?!trace-)/i.test(name) && !known.has(name) && headers[name],
   );
-  if (unknown !== undefined)
-    return badRequest(`header ${unknown.slice(0, 80)} means nothing to a key-value bucket of Ringraft`);
+  if (unknown !== undefined) return badRequest(`header ${unknown.slice(0, 80)} is not supported by Ringraft`);
   const { [names.stream]: stream, [names.sequenceSubject]: subject, [names.rollup]: rollup } = headers;
   if (stream && stream !== streamOf(bucket)) return otherStream;
   if (subject && !headers[names.lastSequence]) return missingSequence;
@@ -82,7 +81,7 @@ export function writeRequestOf(
   const refusal = refusalOf(bucket, key, headers);
   if (refusal !== undefined) return refusal;
   const operation = headers[names.operation] || 'PUT';
-  if (!['PUT', 'DEL', 'PURGE'].includes(operation)) return badRequest(`${names.operation} is PUT, DEL or PURGE`);
+  if (!['PUT', 'DEL', 'PURGE'].includes(operation)) return badRequest(`${names.operation} must be PUT, DEL or PURGE`);
   const ttlMs = ttlOf(headers[names.ttl]);
   if (Number.isNaN(ttlMs)) return invalidTtl;
   const isPurge = operation === 'PURGE';

@@ -60,7 +60,7 @@ export async function write(
 function requestIn(bucket: string, key: string, message: BusMessage): WriteRequest | Refusal {
   if (message.hasBadHeaders === true) return badRequest('the headers are malformed, or too long');
   const unfit = key === '' ? 'an empty token' : unfitForSubject(key);
-  if (unfit !== undefined) return badRequest(`a key with ${unfit} does not fit into a subject`);
+  if (unfit !== undefined) return badRequest(`a key with ${unfit} cannot be part of a subject`);
   return writeRequestOf(bucket, key, message.payload, message.headers ?? {});
 }
 
@@ -81,7 +81,9 @@ function refusalIn(bucket: MapBucket, request: WriteRequest): Refusal | undefine
   if (!isOrdered(bucket) || !purgesMatches(request)) return undefined;
   // NATS lets a user with a permission for one token (`*`) publish to `>`.
   return request.key.split('.').includes('>') || request.conditions.ifRevision !== undefined
-    ? badRequest('a purge of several keys has no > and no expected sequence: purge the stream with a filter')
+    ? badRequest(
+        'a purge of several keys cannot use ">" or an expected sequence; use *, or purge the stream with a filter',
+      )
     : undefined;
 }
 

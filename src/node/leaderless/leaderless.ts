@@ -90,15 +90,16 @@ function misfitOf(
   { name, mirror }: LeaderlessBucket,
 ): string | undefined {
   if (kind === OperationKind.TakeOver) {
-    return mirror === undefined ? `bucket ${name} follows no bucket of another site` : undefined;
+    return mirror === undefined ? `bucket ${name} is not a mirror of a bucket in another cluster` : undefined;
   }
   if (kind >= OperationKind.GrantLease || lease !== undefined)
-    return `bucket ${name} is leaderless: leases need a leader`;
-  const why = `bucket ${name} is leaderless, where writes have no order:`;
-  if (kind === OperationKind.Purge || kind === OperationKind.History) return `${why} no older versions are kept`;
-  if (condition !== ConditionKind.None) return `${why} there are no conditions`;
-  if (maxOldValueBytes > 0) return `${why} none can tell the value that it removed`;
-  return clientId.length > 0 ? `${why} a request id could not keep one from taking effect twice` : undefined;
+    return `bucket ${name} is leaderless and does not support leases or locks; use a sharded or ordered bucket`;
+  const why = `bucket ${name} is leaderless and does not support`;
+  if (kind === OperationKind.Purge || kind === OperationKind.History)
+    return `${why} history or purge, because it keeps no older versions`;
+  if (condition !== ConditionKind.None) return `${why} conditions; use a sharded or ordered bucket`;
+  if (maxOldValueBytes > 0) return `${why} getdel; use get and then del`;
+  return clientId.length > 0 ? `${why} request ids; omit the id, or use a sharded or ordered bucket` : undefined;
 }
 
 /** No client waits longer than this for one attempt. */

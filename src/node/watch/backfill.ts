@@ -118,7 +118,10 @@ export class Backfill {
       if (pages++ > 0 && turns.isSpent()) return turns.cut();
       const told = await this.cursor.removalsAfter(this.cursor.shards[at] as ShardFeed, revision);
       if (told === undefined)
-        throw new RingraftError('NO_LEADER', 'the leader of a shard does not say which keys went');
+        throw new RingraftError(
+          'NO_LEADER',
+          'a shard leader did not respond to a request for deleted keys; retry the watch',
+        );
       if (told.isForgotten) {
         this.beginAnew(targets);
         return true;

@@ -92,7 +92,10 @@ export class Cursor {
     this.wasTold = woken !== undefined;
     const given = since === undefined || (foreign !== undefined && hasIdentity(since)) ? undefined : decodePlace(since);
     if (given !== undefined && given.selection !== selectionNumber) {
-      throw new RingraftError('BAD_REQUEST', '"since" is the token of a watch of other keys, or of another cluster');
+      throw new RingraftError(
+        'BAD_REQUEST',
+        'the resume token belongs to a watch of other keys or of another cluster; use the same prefix and filter, or start without a token',
+      );
     }
     const ids = this.shards.map(({ shardId }) => shardId);
     const { place, unsure, claims, isExpired } = afterSplits(
@@ -315,7 +318,7 @@ export class Cursor {
     await this.proof.learn(newestOf(this));
     const named = this.told(answer.isCaughtUp);
     if (!this.lacksNumbers) return named;
-    throw new RingraftError('NO_LEADER', 'the leader of a shard that was just read does not answer');
+    throw new RingraftError('NO_LEADER', 'a shard leader stopped responding; retry the watch');
   }
 
   /** Validates the token's claims (`TokenProof.judge`). If one is refuted, resets the cursor and returns true. */

@@ -71,10 +71,17 @@ export class IdentityCheck {
     const { id, name } = presented.bucket;
     const map = await this.nextMap();
     if (map === undefined) {
-      throw new RingraftError('NO_LEADER', 'this node does not know the token, and the manager does not answer');
+      throw new RingraftError(
+        'NO_LEADER',
+        'cannot verify the resume token, because the manager is not responding; retry with the same token',
+      );
     }
     const verdict = liveBucket(map.buckets, name)?.id === id ? this.verdictOf(map, presented) : 'own';
-    if (verdict === 'own') throw new RingraftError('BUSY', `this node has yet to hear of cluster map ${map.epoch}`);
+    if (verdict === 'own')
+      throw new RingraftError(
+        'BUSY',
+        `this node has not received epoch ${map.epoch} of the cluster map yet; retry shortly`,
+      );
     return verdict === 'unknown' ? 'diverged' : verdict;
   }
 

@@ -40,7 +40,11 @@ export type LeaderlessRequestParts = {
   readonly listener: Listener;
 };
 
-const wrong = (): RingraftError => new RingraftError('BAD_REQUEST', '"since" is no token of a watch of this bucket');
+const wrong = (): RingraftError =>
+  new RingraftError(
+    'BAD_REQUEST',
+    'invalid resume token for this bucket; use the token of an earlier watch of it, or start without one',
+  );
 
 /** The intersection of two version vectors. */
 function common(one: VersionVector, other: VersionVector): VersionVector {
@@ -84,7 +88,7 @@ export class LeaderlessRequest {
     private readonly query: ActiveWatchQuery & { readonly bucket: LeaderlessBucket },
   ) {
     const { since, timeoutMs, isFresh } = query;
-    if (isFresh) throw new RingraftError('BAD_REQUEST', 'in a leaderless bucket nobody knows the newest state');
+    if (isFresh) throw new RingraftError('BAD_REQUEST', 'a watch of a leaderless bucket does not support "fresh"');
     if (query.isFromNow === true) {
       throw new RingraftError('BAD_REQUEST', 'a watch of a leaderless bucket cannot skip the existing keys');
     }
@@ -244,7 +248,7 @@ export class LeaderlessRequest {
       return undefined;
     }
     if (hasToken) return { ...this.told(false), lacksLeader: true };
-    throw new RingraftError('NO_LEADER', 'no node that has a copy of a shard answers');
+    throw new RingraftError('NO_LEADER', 'no replica of a watched shard is responding; check that the nodes are up');
   }
 
   private async everything(after: Buffer): Promise<WatchAnswer | undefined> {

@@ -69,11 +69,11 @@ export class LeaderlessWatches implements WatchSource<LeaderlessBucket> {
   /** Throws BUSY if they cannot serve the request yet. */
   private copiesFor({ since }: Query): WatchedReplicas {
     const { copies, map } = this.parts;
-    if (copies === undefined) throw new RingraftError('BUSY', 'this node has only begun to start');
+    if (copies === undefined) throw new RingraftError('BUSY', 'this node is still starting; retry shortly');
     // The token is from a node that has finished a split which this node is still making.
     const shardCount = (since !== undefined && headOf(since)?.shards) || 0;
     if (shardCount > copies.arcs.shards.length && map.current && shardCount <= leaderlessShards(map.current).length) {
-      throw new RingraftError('BUSY', 'this node is splitting its leaderless replicas');
+      throw new RingraftError('BUSY', 'this node is splitting its leaderless replicas; retry shortly');
     }
     return copies;
   }

@@ -57,7 +57,7 @@ export class ReadQueues {
     return new Promise((run, reject) => {
       const refuse = (): void => {
         this.count('watchReadsRefused');
-        reject(new RingraftError('BUSY', 'too many watchers are catching up on this node: ask again'));
+        reject(new RingraftError('BUSY', 'too many watchers are catching up on this node; retry later'));
       };
       queue.add({ deadlineMs, run, refuse });
     });

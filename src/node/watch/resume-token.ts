@@ -164,7 +164,10 @@ export function encodePlace(place: Place): string {
 }
 
 const wrong = (what: string): RingraftError =>
-  new RingraftError('BAD_REQUEST', `"since" is no token of a watch: ${what}`);
+  new RingraftError(
+    'BAD_REQUEST',
+    `invalid resume token: ${what}; use the token of an earlier watch, or start without one`,
+  );
 
 class Reader {
   private at = 0;
@@ -175,11 +178,11 @@ class Reader {
     let value = 0;
     for (let factor = 1; factor <= Number.MAX_SAFE_INTEGER; factor *= 128) {
       const byte = this.bytes[this.at++];
-      if (byte === undefined) throw wrong('it ends too early');
+      if (byte === undefined) throw wrong('it is truncated');
       value += (byte & 127) * factor;
       if (byte < 128 && Number.isSafeInteger(value)) return value;
     }
-    throw wrong('a number in it is too great');
+    throw wrong('a number in it is too large');
   }
 
   vector(length: number): Revisions {
@@ -187,20 +190,20 @@ class Reader {
   }
 
   u32(): number {
-    if (this.bytes.length - this.at < 4) throw wrong('it ends too early');
+    if (this.bytes.length - this.at < 4) throw wrong('it is truncated');
     this.at += 4;
     return this.bytes.readUInt32BE(this.at - 4);
   }
 
   piece(): Buffer {
     const length = this.count();
-    if (length > this.bytes.length - this.at) throw wrong('it ends too early');
+    if (length > this.bytes.length - this.at) throw wrong('it is truncated');
     this.at += length;
     return this.bytes.subarray(this.at - length, this.at);
   }
 
   finish(): void {
-    if (this.at < this.bytes.length) throw wrong('it goes on after its end');
+    if (this.at < this.bytes.length) throw wrong('it has trailing bytes');
   }
 }
 
@@ -222,18 +225,18 @@ export function headOf(token: string): TokenHead | undefined {
 
 /** Throws BAD_REQUEST if the text is not a token. Returns undefined for the token of a leaderless bucket. */
 export function decodePlace(text: string): Place | undefined {
-  if (!/^[\w-]+$/.test(text)) throw wrong('it has characters that none has');
-  if (revisionIn(text) !== undefined) throw wrong('only a watch of an ordered bucket resumes from a revision');
+  if (!/^[\w-]+$/.test(text)) throw wrong('it has invalid characters');
+  if (revisionIn(text) !== undefined) throw wrong('only a watch of an ordered bucket can resume from a revision');
   const { identity, rest } = partsOfToken(text);
   const reader = new Reader(Buffer.from(rest, 'base64url'));
   const given = reader.count();
   if (given === leaderlessVersion) return undefined;
-  if (given !== version) throw wrong(`it is of version ${given}, this node reads ${version}`);
+  if (given !== version) throw wrong(`its format version is ${given}, not ${version}`);
   const flags = reader.count();
   const bucketId = reader.count();
   const selection = reader.count();
   const shards = reader.count();
-  if (shards > maxShards) throw wrong('it speaks of too many shards');
+  if (shards > maxShards) throw wrong('it lists too many shards');
   const since = reader.vector(shards);
   const has = (flag: number): boolean => (flags & flag) !== 0;
   const ahead = has(Flag.hasAhead) ? reader.vector(shards).map((more, at) => (since[at] as number) + more) : undefined;
@@ -294,6 +297,6 @@ export function joinedTokens(since: string, told: string): string {
 /** Sets the token of an ordered bucket back to an earlier revision. It still proves the history that it was issued for. */
 export function rewoundToken(token: string, revision: number): string {
   const place = decodePlace(token);
-  if (place?.since.length !== 2) throw wrong('it is not of an ordered bucket');
+  if (place?.since.length !== 2) throw wrong('it does not belong to an ordered bucket');
   return encodePlace({ ...place, since: [revision, place.since[1] as number], ahead: newestOf(place), isTold: false });
 }

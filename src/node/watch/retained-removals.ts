@@ -45,7 +45,10 @@ export class RetainedRemovals {
     if (page === undefined) {
       // A leader that is busy responds without shards, and names none that it does not lead.
       if (node !== undefined && answer?.notLed.length !== 0) leaders.noteWrong(shardId, node, undefined);
-      throw new RingraftError('NO_LEADER', `the leader of shard ${shardId} does not list its removals`);
+      throw new RingraftError(
+        'NO_LEADER',
+        `the leader of shard ${shardId} did not respond to a request for deleted keys; retry the watch`,
+      );
     }
     // A full page covers at least that many revisions. Any other page ends at the shard's newest revision.
     const isLast = !page.isForgotten && page.hasMore !== true && page.revision - since + 1 < removalsPerResponse;

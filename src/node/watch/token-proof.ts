@@ -106,7 +106,7 @@ export class TokenProof {
     const shards = places.map((at) => this.shardAt(at));
     const confirming = feed.confirm(shards);
     const silent = new Set(await (isUrgent ? confirming : withDeadline(clock, confirmTimeoutMs, confirming, shards)));
-    if (feed.isRewound) throw new RingraftError('BUSY', 'a shard went back to an earlier state: ask again');
+    if (feed.isRewound) throw new RingraftError('BUSY', 'a shard was rolled back to an earlier state; retry the watch');
     return places.filter((at) => !silent.has(this.shardAt(at)));
   }
 

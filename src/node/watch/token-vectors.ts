@@ -38,7 +38,7 @@ export function readVectors(reader: ByteReader, count: number): readonly Version
       else vector.set(actor, number);
     }
     actors += vector.size;
-    if (actors > maxActorsInAll) reader.refuse('a token has too many actors');
+    if (actors > maxActorsInAll) reader.refuse('a resume token lists too many writers');
     previous = vector;
     return vector;
   });

@@ -142,7 +142,10 @@ export class WatchRequest {
     const silent = this.cursor.shards
       .filter((shard, at) => !feed.isHeard(shard) || asked.includes(at))
       .map(({ shardId }) => shardId);
-    return new RingraftError('NO_LEADER', `no node that leads shard ${silent.join(', ')} answers`);
+    return new RingraftError(
+      'NO_LEADER',
+      `no leader is responding for ${silent.length === 1 ? 'shard' : 'shards'} ${silent.join(', ')}; check that the nodes are up`,
+    );
   }
 
   /** Adds the live changes to the response. */

@@ -31,6 +31,7 @@ export type WatchedMap = LeaderLocations & {
  */
 export function errorOfRemoved({ current }: WatchedMap, id: BucketId, name?: string): RingraftError {
   const successor = current?.buckets.find(({ replaces }) => replaces?.includes(id));
-  if (successor !== undefined) return new RingraftError('BUSY', `bucket ${successor.name} was replaced: ask again`);
+  if (successor !== undefined)
+    return new RingraftError('BUSY', `bucket ${successor.name} was replaced; retry the watch`);
   return new RingraftError('NOT_FOUND', `${name === undefined ? 'the bucket' : `bucket ${name}`} was removed`);
 }

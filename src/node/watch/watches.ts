@@ -30,9 +30,16 @@ export type WatchesParts = ChangeRequestsParts &
  * Otherwise the local clocks would not account for that site's writes.
  */
 function checkSite({ name, merging }: MapBucket, isFollowing: boolean): void {
-  if (merging === undefined) throw new RingraftError('BAD_REQUEST', `bucket ${name} has leaders: one site writes it`);
+  if (merging === undefined)
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `bucket ${name} is not leaderless, so it cannot be mirrored in both directions`,
+    );
   if (isFollowing) return;
-  throw new RingraftError('BAD_REQUEST', `bucket ${name} follows nobody there: run kvctl mirror create there as well`);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `bucket ${name} is not a mirror in the other cluster; run kvctl mirror create there as well`,
+  );
 }
 
 export class Watches {
@@ -124,8 +131,8 @@ export class Watches {
   removals({ id }: MapBucket, selection: Selection): RetainedRemovals {
     const { map } = this.parts;
     if (!supports(map.level, 'retainedRemovals')) {
-      const what = `a watch resumes from feature level ${levelFor('retainedRemovals')} on`;
-      throw new RingraftError('BUSY', `${what}: some node is not updated yet`);
+      const what = `resuming a watch requires feature level ${levelFor('retainedRemovals')}`;
+      throw new RingraftError('BUSY', `${what}; upgrade all nodes`);
     }
     return new RetainedRemovals({ questions: this.questions, leaders: this.leaders, map }, id, selection);
   }
@@ -161,14 +168,11 @@ export class Watches {
     const { map } = this.parts;
     this.check(bucket);
     if (!supports(map.level, 'watches')) {
-      throw new RingraftError(
-        'BUSY',
-        `watches begin at feature level ${levelFor('watches')}: some node is not updated yet`,
-      );
+      throw new RingraftError('BUSY', `watches require feature level ${levelFor('watches')}; upgrade all nodes`);
     }
     if (selection.filter !== undefined && !supports(map.level, 'wildcardFilters')) {
-      const what = `a filter needs feature level ${levelFor('wildcardFilters')}`;
-      throw new RingraftError('BAD_REQUEST', `${what}: some node is not updated yet`);
+      const what = `a filter requires feature level ${levelFor('wildcardFilters')}`;
+      throw new RingraftError('BAD_REQUEST', `${what}; upgrade all nodes`);
     }
     if (isForSite === true) checkSite(bucket, map.follows(bucket));
   }

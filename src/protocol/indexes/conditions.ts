@@ -41,10 +41,10 @@ function checkOperand(name: ConditionName, operand: unknown): asserts operand is
     if (name !== 'eq') checkedLength(operand);
     return;
   }
-  if (name === 'prefix') throw bad('prefix takes a text');
+  if (name === 'prefix') throw bad('prefix must be a string');
   if (operand === null || typeof operand === 'boolean') return;
   if (typeof operand === 'number' && Number.isFinite(operand)) return;
-  throw bad(`${name} takes a text, a number, true, false or null, not ${described(operand)}`);
+  throw bad(`${name} must be a string, a number, true, false or null, not ${described(operand)}`);
 }
 
 /** Returns the index range that meets all the conditions, or undefined if it is empty. */
@@ -74,7 +74,7 @@ export function parseWhere(where: unknown): IndexSelection {
   const [entry, ...others] = isRecord(where) ? Object.entries(ownOptions(where)) : [];
   if (entry === undefined || others.length > 0) {
     throw bad(
-      'where names exactly one index, and what is asked of it: {"email":"anna@example.org"} or {"age":{"gte":18}}',
+      'where must name exactly one index and its condition, such as {"email":"anna@example.org"} or {"age":{"gte":18}}',
     );
   }
   const [index, given] = entry;
@@ -101,7 +101,7 @@ function conditionsIn(index: string, asked: unknown): Conditions {
   const unknown = given.find(([name]) => !conditionNames.includes(name as ConditionName));
   if (unknown !== undefined || Array.isArray(asked)) {
     throw bad(
-      `what is asked of an index has ${conditionNames.join(', ')}, not ${unknown === undefined ? 'a list' : JSON.stringify(unknown[0])}`,
+      `the operator of an index condition must be one of ${conditionNames.join(', ')}, not ${unknown === undefined ? 'a list' : JSON.stringify(unknown[0])}`,
     );
   }
   const defined = given
@@ -114,7 +114,7 @@ function conditionsIn(index: string, asked: unknown): Conditions {
     return {};
   }
   throw bad(
-    `${index} is asked for ${what}, which is no condition: give a text, a number, true, false or null, or {} for all that the index has`,
+    `invalid condition for index ${index}: ${what}; give a string, a number, true, false or null, or {} to match everything`,
   );
 }
 
@@ -179,8 +179,8 @@ export function parseCondition(text: string, warn?: (message: string) => void): 
   const conditionsOf = signs.get(sign);
   if (conditionsOf === undefined || index === '' || (operand === '' && sign !== '=')) {
     const forms =
-      'email=anna@example.org, age>=18, age=18..30 or name=an*; a text that begins with a sign goes in double quotes';
-    throw bad(`${JSON.stringify(text)} is no condition: write ${forms}`);
+      'email=anna@example.org, age>=18, age=18..30 or name=an*; put a string that begins with an operator in double quotes';
+    throw bad(`invalid condition ${JSON.stringify(text)}: use a form such as ${forms}`);
   }
   return { index, conditions: conditionsOf(operand) };
 }

@@ -147,6 +147,7 @@ export const uniqueValuesOf = (sources: readonly Source[], key: Buffer, value: B
   indexedOf(sources, key, value).map(({ entries, isCut }) => ({ entries: entries.filter(isCompared), isCut }));
 
 export const tooManyElementsMessage = ({ name, on }: { readonly name: string; readonly on: string }): string =>
+  // This text must stay: clients extract the name of the index from it when an error has no field for it.
   `the value has more than ${maxElements} different elements at ${on}, and unique index ${name} holds at most ${maxElements} of one key; nothing was changed`;
 
 /** Returns the offset in an index key (a "place") at which the entry ends and the user key begins. */
@@ -157,7 +158,10 @@ function endOfEntry(place: Buffer): number {
     if (place[at + 1] === textEnd[1]) return at + textEnd.length;
     if (place[at + 1] === longTextEnd[1]) return at + longTextEnd.length + hashBytes;
   }
-  throw new RingraftError('BAD_REQUEST', 'a place in an index does not say where its entry ends');
+  throw new RingraftError(
+    'BAD_REQUEST',
+    'invalid position in an index; pass the resumeAfter of the previous page unchanged',
+  );
 }
 
 export const keyOfPlace = (place: Buffer): Buffer => place.subarray(endOfEntry(place));
@@ -179,7 +183,7 @@ export const placesOf = (scalar: Scalar): Places => from(entryOf(scalar));
 export function checkedLength(text: string): Buffer {
   const bytes = Buffer.from(text);
   if (bytes.length <= maxTextBytes) return bytes;
-  const message = `an index has the order of texts by their first ${maxTextBytes} bytes, and this one has ${bytes.length}: only eq takes it`;
+  const message = `a string in a range or prefix query can have at most ${maxTextBytes} bytes, not ${bytes.length}; shorten it, or use eq`;
   throw new RingraftError('BAD_REQUEST', message);
 }
 

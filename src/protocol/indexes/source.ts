@@ -23,15 +23,15 @@ const step = /\.([^.[\]'"\s]+)|\[(\d{1,9})\]|\[(\*)\]|\['((?:[^'\\]|\\['\\])*)'\
 const unescaped = (quoted: string): string => quoted.replace(/\\(.)/g, '$1');
 
 const sourceForms =
-  "an index is over $.name, $.a.b, $['a b'] or $.lines[*].sku of values that are JSON, or over key:2, the second part of keys";
+  "use a JSON path such as $.name, $.a.b, $['a b'] or $.lines[*].sku, or key:2 for the second part of the key";
 
 const wrong = (text: string, what: string): RingraftError =>
-  new RingraftError('BAD_REQUEST', `${JSON.stringify(text)} is no path: ${what}`);
+  new RingraftError('BAD_REQUEST', `invalid index path ${JSON.stringify(text)}: ${what}`);
 
 /** Throws BAD_REQUEST with a description of the valid forms. */
 export function parseSource(text: string): Source {
   if (Buffer.byteLength(text) > maxSourceBytes)
-    throw wrong(`${text.slice(0, 40)}...`, `at most ${maxSourceBytes} bytes`);
+    throw wrong(`${text.slice(0, 40)}...`, `it can have at most ${maxSourceBytes} bytes`);
   const part = keyPart.exec(text)?.[1];
   if (part !== undefined) return { type: 'key', part: Number(part) - 1 };
   if (!text.startsWith('$')) throw wrong(text, sourceForms);
@@ -39,7 +39,7 @@ export function parseSource(text: string): Source {
   for (step.lastIndex = 1; step.lastIndex < text.length; ) {
     const at = step.lastIndex;
     const found = step.exec(text);
-    if (found === null) throw wrong(text, `what follows ${text.slice(0, at)} is no step; ${sourceForms}`);
+    if (found === null) throw wrong(text, `syntax error after ${text.slice(0, at)}; ${sourceForms}`);
     const [, name, place, every, single, double] = found;
     if (name !== undefined) steps.push(name);
     else if (place !== undefined) steps.push(Number(place));

@@ -153,7 +153,7 @@ export class WireReader {
         this.skipBytes(4);
         break;
       default:
-        this.refuse(`a field has the wire type ${tag & 7}`);
+        this.refuse(`a field has the invalid wire type ${tag & 7}`);
     }
   }
 
@@ -161,7 +161,7 @@ export class WireReader {
     for (;;) {
       const tag = this.tag();
       if ((tag & 7) === WireType.GroupEnd) {
-        if (tag >>> 3 !== number) this.refuse('a group ends that did not begin');
+        if (tag >>> 3 !== number) this.refuse('a group ends without a matching start');
         return;
       }
       this.skip(tag, depth + 1);
@@ -169,14 +169,14 @@ export class WireReader {
   }
 
   private next(): number {
-    if (this.at >= this.end) this.refuse('it ends too early');
+    if (this.at >= this.end) this.refuse('it is truncated');
     return this.bytes[this.at++] as number;
   }
 
   /** Advances by `length` bytes, and returns the offset of the first. */
   private skipBytes(length: number): number {
     const { at } = this;
-    if (at + length > this.end) this.refuse('it ends too early');
+    if (at + length > this.end) this.refuse('it is truncated');
     this.at = at + length;
     return at;
   }
@@ -185,7 +185,7 @@ export class WireReader {
   private length(): number {
     const byte = this.firstByte();
     const length = byte < 128 ? byte : this.short(7, 'length');
-    if (this.at + length > this.end) this.refuse('it ends too early');
+    if (this.at + length > this.end) this.refuse('it is truncated');
     return length;
   }
 
@@ -247,6 +247,6 @@ export class WireReader {
   }
 
   private refuse(why: string): never {
-    throw new RingraftError('BAD_REQUEST', `not a ${this.what}: ${why}`);
+    throw new RingraftError('BAD_REQUEST', `malformed ${this.what}: ${why}`);
   }
 }

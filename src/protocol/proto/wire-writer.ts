@@ -86,7 +86,7 @@ export class WireWriter {
 
   /** Returns the buffer, which must be full. */
   finish(): Buffer {
-    assert(this.at === this.bytes.length, 'a message is as large as it was said to be');
+    assert(this.at === this.bytes.length, 'the encoded message has its computed size');
     return this.bytes;
   }
 

@@ -20,7 +20,7 @@ export const errorAnswer = ({
 export function encodeAnswer(answer: object, maxPayloadBytes: number, remedy: string): readonly Buffer[] {
   const bytes = Buffer.from(JSON.stringify(answer));
   const tooLarge = (advice: string): { readonly error: ErrorBody } => {
-    const message = `the answer takes ${bytes.length} bytes, a message of this NATS server at most ${maxPayloadBytes} (max_payload): ${advice}`;
+    const message = `the response has ${bytes.length} bytes, but a NATS message can have at most ${maxPayloadBytes} (max_payload): ${advice}`;
     return { error: { code: 'TOO_LARGE', message, happened: 'no' } };
   };
   if (bytes.length <= maxPayloadBytes) return [bytes];
@@ -28,6 +28,6 @@ export function encodeAnswer(answer: object, maxPayloadBytes: number, remedy: st
   return inParts(
     bytes,
     maxPayloadBytes,
-    tooLarge('raise it, or use a client of release 0.3 or later, which reads it in parts'),
+    tooLarge('raise max_payload, or use a client of release 0.3 or later, which reads it in parts'),
   );
 }

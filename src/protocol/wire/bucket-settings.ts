@@ -166,9 +166,10 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     words: bucketModes,
     default: 'consistent',
     isBasic: true,
-    about: 'Whether consistency or availability comes first; leaderless: always writable, and values merge',
+    about:
+      'Behaviour without a majority: consistent fails, available serves stale reads, leaderless also accepts writes and merges them',
     flag: 'mode',
-    help: 'Trade-off between consistency and availability during a partition',
+    help: 'Without a majority, consistent fails, available serves stale reads, and leaderless also accepts writes',
     column: 'MODE',
   },
   defaultLevel: {
@@ -185,7 +186,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   ttlMs: {
     kind: 'duration',
     max: maxTtlMs,
-    expected: `milliseconds, at most ${maxTtlMs}`,
+    expected: `a number of milliseconds up to ${maxTtlMs}`,
     default: 0,
     isBasic: true,
     about: 'TTL of values written without one; 0 means no expiry',
@@ -197,7 +198,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   maxValueBytes: {
     kind: 'size',
     max: maxLargeValueBytes,
-    expected: `bytes, at most ${maxLargeValueBytes}`,
+    expected: `a number of bytes up to ${maxLargeValueBytes}`,
     default: 0,
     isBasic: true,
     about: 'Maximum size of a value; 0 means the limit of the node',
@@ -212,7 +213,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     expected: 'a number from 0 to 1',
     default: 0,
     isBasic: true,
-    about: 'Fraction of the value cache reserved for the bucket; with 0 it uses the common cache',
+    about: 'Fraction of the value cache reserved for the bucket; with 0 it uses the shared cache',
     flag: 'cache-share',
     help: "Fraction of each node's cache reserved for this bucket, 0 to 1; 0 for the shared cache",
     column: 'CACHE',
@@ -229,7 +230,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   },
   maxBytes: {
     kind: 'size',
-    expected: 'bytes, or 0 for no bound',
+    expected: 'a number of bytes, or 0 for no quota',
     feature: 'caches',
     needsLeaders: true,
     about: 'Quota for the total size of keys, values and versions; 0 means none; not for leaderless buckets',
@@ -252,7 +253,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   history: {
     kind: 'count',
     max: maxVersions,
-    expected: `versions, 1 to ${maxVersions}`,
+    expected: `a number of versions from 1 to ${maxVersions}`,
     default: 1,
     feature: 'history',
     needsLeaders: true,
@@ -274,7 +275,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   markerTtlMs: {
     kind: 'duration',
     max: maxTtlMs,
-    expected: `milliseconds, at most ${maxTtlMs}`,
+    expected: `a number of milliseconds up to ${maxTtlMs}`,
     needs: 'ordered',
     feature: 'orderedBuckets',
     needsLeaders: true,
@@ -295,19 +296,19 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   },
   description: {
     kind: 'text',
-    expected: `a text of at most ${maxLabelBytes} bytes as JSON`,
+    expected: `a string of at most ${maxLabelBytes} bytes as JSON`,
     feature: 'bucketLabels',
     about: 'What the bucket is for',
     flag: 'description',
-    help: 'What the bucket is for; an empty text removes it',
+    help: 'What the bucket is for; an empty string removes it',
   },
   metadata: {
     kind: 'labels',
-    expected: `an object of texts, of at most ${maxLabelBytes} bytes as JSON`,
+    expected: `an object of strings, of at most ${maxLabelBytes} bytes as JSON`,
     feature: 'bucketLabels',
-    about: 'Names and texts for your own use',
+    about: 'Key-value pairs of strings for your own use',
     flag: 'metadata',
-    help: 'A JSON object of texts for your own use; {} removes it',
+    help: 'A JSON object of strings for your own use; {} removes it',
   },
   merge: {
     kind: 'choice',
@@ -321,7 +322,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   },
   writeQuorum: {
     kind: 'count',
-    expected: 'a whole number above 0',
+    expected: 'a positive integer',
     isLeaderless: true,
     about: 'Number of nodes that must store a leaderless write before it is acknowledged; a majority if unset',
     flag: 'write-quorum',
@@ -331,7 +332,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   },
   readQuorum: {
     kind: 'count',
-    expected: 'a whole number above 0',
+    expected: 'a positive integer',
     isLeaderless: true,
     about: 'Number of nodes that must respond to a leaderless read; a majority if unset',
     flag: 'read-quorum',
@@ -390,7 +391,9 @@ export function storedSettings(bucket: Fields): MapBucketSettings {
 
 /** Why these settings contradict each other with regard to `ordered`; undefined if they do not. */
 export function whyNotOrdered({ ordered, markerTtlMs, mode, evict = 'none' }: Fields): string | undefined {
-  if (ordered !== true) return markerTtlMs ? 'markerTtlMs is for ordered buckets: no other has markers' : undefined;
+  if (ordered !== true) return markerTtlMs ? 'a marker TTL (markerTtlMs) requires an ordered bucket' : undefined;
   if (mode === 'leaderless') return 'a leaderless bucket cannot be ordered: no node sees all of its writes';
-  return evict === 'none' ? undefined : 'an ordered bucket takes no evict: each eviction would leave a marker';
+  return evict === 'none'
+    ? undefined
+    : 'an ordered bucket cannot evict keys; omit the eviction policy, or use a sharded bucket';
 }

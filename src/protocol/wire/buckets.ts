@@ -66,7 +66,7 @@ export function checkLabels(buckets: readonly MapBucketSettings[]): void {
   if (bytes <= maxLabelBytesOfCluster) return;
   throw new RingraftError(
     'BAD_REQUEST',
-    `the descriptions and metadata of all buckets have at most ${maxLabelBytesOfCluster} bytes together`,
+    `the descriptions and metadata of all buckets would exceed ${maxLabelBytesOfCluster} bytes in total; shorten or remove some`,
   );
 }
 
@@ -122,20 +122,23 @@ export const liveBucket = (buckets: readonly MapBucket[], name: string): MapBuck
 
 /** The names that JetStream allows, up to a length. `__proto__` is left out, because programs index objects by name. */
 export const bucketNamePattern = /^(?!__proto__$)[A-Za-z0-9_-]{1,63}$/;
-export const bucketNameWords = 'letters, digits, - and _, at most 63';
+export const bucketNameWords = '1 to 63 letters, digits, - and _';
 /** Release 0.2 accepts no other names in its configuration, its backups and its clients. */
 export const isNarrowBucketName = (name: string): boolean => /^[a-z0-9][a-z0-9_-]*$/.test(name);
 
 /** Throws BAD_REQUEST. Without the cluster's feature `level`, only the name itself is checked. */
 export function checkNewBucketName(name: string, level = newestFeatureLevel): void {
   if (!bucketNamePattern.test(name))
-    throw new RingraftError('BAD_REQUEST', `a bucket is named with ${bucketNameWords}`);
+    throw new RingraftError('BAD_REQUEST', `invalid bucket name: it must consist of ${bucketNameWords}`);
   if (isNarrowBucketName(name) || supports(level, 'wideBucketNames')) return;
-  const what = `a bucket name with capitals, or with - or _ first, needs feature level ${levelFor('wideBucketNames')}`;
-  throw new RingraftError('BAD_REQUEST', `${what}, and the cluster has ${level}`);
+  const what = `a bucket name with capitals, or with - or _ first, requires feature level ${levelFor('wideBucketNames')}`;
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `${what}, but the cluster has ${level}; upgrade all nodes, or choose another name`,
+  );
 }
 
 /** For a request to create an ordered or leaderless bucket that exists as a sharded one. */
 export const kindAdvice =
   'The kind of a bucket cannot be changed: if it is unused, remove it with `kvctl bucket rm` and create it again. ' +
-  '`kvctl init --secure` makes sharded buckets unless it gets --bucket-kind or --no-buckets';
+  '`kvctl init --secure` creates sharded buckets unless you pass --bucket-kind or --no-buckets';

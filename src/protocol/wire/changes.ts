@@ -93,9 +93,9 @@ const changesAnswer = codec<ChangesAnswer>(messages.ChangesAnswer);
 export const encodeChangesRequest = (request: ChangesRequest): Buffer => encode(changesRequest, request);
 
 export const decodeChangesRequest = (payload: Buffer): ChangesRequest =>
-  decode(changesRequest, payload, 'not a question for changes');
+  decode(changesRequest, payload, 'malformed request for changes');
 
 export const encodeChangesAnswer = (answer: ChangesAnswer): Buffer => encode(changesAnswer, answer);
 
 export const decodeChangesAnswer = (payload: Buffer): ChangesAnswer =>
-  decode(changesAnswer, payload, 'not an answer with changes');
+  decode(changesAnswer, payload, 'malformed response with changes');

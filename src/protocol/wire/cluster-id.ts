@@ -9,7 +9,7 @@ export const clusterIdHeader = 'Ringraft-Cluster-Id';
 
 /** The error for a request between nodes that arrived on a subject without the cluster id. */
 export const reservedForMembers = (op: string): RingraftError =>
-  new RingraftError('DENIED', `${op} is reserved for the nodes of this cluster, whose subjects contain its id`);
+  new RingraftError('DENIED', `${op} is an internal request that only the nodes of this cluster may send`);
 
 export const isClusterId = (value: unknown): value is string =>
   typeof value === 'string' && /^[0-9a-f]{16}$/.test(value);

@@ -40,8 +40,9 @@ const bucketFullWords =
 /** The message for a write that the state machine refused; undefined if the code needs no explanation. */
 export function refusalWords(code: number): string | undefined {
   if (code === numbers.BUCKET_FULL) return bucketFullWords;
-  if (code === numbers.BAD_REQUEST) return 'the value is not a whole number, or would be none within 2^53';
-  return code === numbers.TOO_LARGE ? 'the value would be larger than a value may be' : undefined;
+  if (code === numbers.BAD_REQUEST)
+    return 'the stored value is not an integer, or the result would not be between -2^53 and 2^53';
+  return code === numbers.TOO_LARGE ? 'the value would exceed the maximum value size' : undefined;
 }
 
 export const okCode = 0;

@@ -17,8 +17,8 @@ const minSlowMs = 100;
 
 /** Describes a slow disk for the operator. */
 export function slowDiskWords(node: string, { writeMs, othersWriteMs }: ComparedDiskSpeed): string {
-  const others = othersWriteMs === null ? '' : `, the others' ${othersWriteMs} ms`;
-  const times = `its disk takes ${writeMs ?? 'unknown'} ms a write${others}`;
+  const others = othersWriteMs === null ? '' : `, against ${othersWriteMs} ms on the other nodes`;
+  const times = `its disk takes ${writeMs ?? 'unknown'} ms per write${others}`;
   if (writeMs === null || writeMs >= minSlowMs) return `${node}: ${times}`;
-  return `${node}: its disk was slow and is watched before the node leads again; ${times.replace('its disk', 'it')} now`;
+  return `${node}: its disk was slow, and must stay fast for a while before the node leads again; now ${times.replace('its disk', 'it')}`;
 }

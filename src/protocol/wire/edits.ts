@@ -51,12 +51,12 @@ export const isEditRepeatable = (encoded: Buffer): boolean =>
 /** Throws TOO_LARGE. */
 export function checkEditItems(items: number): void {
   if (items <= maxEditItems) return;
-  throw new RingraftError('TOO_LARGE', `an edit has at most ${maxEditItems} members and other changes`);
+  throw new RingraftError('TOO_LARGE', `an edit can have at most ${maxEditItems} members and other changes; split it`);
 }
 
 function checkedTtl(ttlMs: number): number {
   if (ttlMs <= maxTtlMs) return ttlMs;
-  throw new RingraftError('BAD_REQUEST', 'a time to live is at most ten years');
+  throw new RingraftError('BAD_REQUEST', 'a TTL must be at most ten years');
 }
 
 /** Throws BAD_REQUEST or TOO_LARGE. */

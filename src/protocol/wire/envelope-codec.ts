@@ -114,7 +114,7 @@ function isWhole(payload: Buffer): boolean {
 
 /** Throws BAD_REQUEST for a malformed or corrupted envelope. Skips messages of unknown types. */
 export function decodeEnvelope(payload: Buffer): Envelope {
-  if (!isWhole(payload)) throw new RingraftError('BAD_REQUEST', 'not an envelope: the checksum does not match');
+  if (!isWhole(payload)) throw new RingraftError('BAD_REQUEST', 'malformed Raft message: the checksum does not match');
   const read = readEnvelope(payload, itemOfFields);
   const { fromIncarnation, toIncarnation, diskWriteMs, diskState, logMark, heardLogMark, earlierLogMark } = read;
   const fromNode = read.fromNode as NodeId;

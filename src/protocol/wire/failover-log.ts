@@ -26,7 +26,10 @@ export class FailoverLog {
   /** Copies the bytes. Throws CORRUPT. */
   static decode(bytes: Uint8Array): FailoverLog {
     if (bytes.length === 0 || bytes.length % spanBytes !== 0) {
-      throw new RingraftError('CORRUPT', `a failover log cannot have ${bytes.length} bytes`);
+      throw new RingraftError(
+        'CORRUPT',
+        `the leadership history of a shard is corrupt: invalid length of ${bytes.length} bytes`,
+      );
     }
     const own = Buffer.alloc(bytes.length);
     own.set(bytes);

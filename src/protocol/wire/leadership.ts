@@ -38,12 +38,12 @@ export type LeadersView = {
 };
 
 const reasonTexts = {
-  fits: 'spreading them would gain nothing at this load',
+  fits: 'spreading the leaders would gain nothing at this load',
   load: 'one node was saturated',
   replicas: 'no healthy node has a replica of every shard',
   zones: 'no node in the preferred zone or region has a replica of every shard',
   level: `packing requires feature level ${levelFor('packedLeaders')}`,
-  pending: 'the manager packs them once no replica is moving',
+  pending: 'the manager packs the leaders once no replica is moving',
 } as const;
 
 function reasonOf(map: ClusterMap): LeadersView['reason'] {

@@ -8,7 +8,7 @@ export const maxLeaseTtlMs = 86_400_000;
 
 /**
  * The start of the message of a BUSY error that lasts until a lease of a replaced bucket ends. A client reports it at
- * once, and does not retry.
+ * once, and does not retry. This text must stay: released clients compare it.
  */
 export const heldLeaseWords = 'nothing was written: the bucket was replaced while lease';
 
@@ -59,6 +59,6 @@ export function decodeLeaseFacts(bytes: Buffer): LeaseFacts {
       keyCount: keyCount ?? 0,
     };
   } catch (cause) {
-    throw new RingraftError('BAD_REQUEST', `what is told of a lease does not read: ${messageOf(cause)}`, { cause });
+    throw new RingraftError('BAD_REQUEST', `malformed lease details: ${messageOf(cause)}`, { cause });
   }
 }

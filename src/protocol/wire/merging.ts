@@ -45,7 +45,7 @@ export const plainMergeRequest: MergeRequest = {
   isStrict: undefined,
 };
 
-const unreadable = 'what goes with the operation does not read';
+const unreadable = 'malformed leaderless fields in a request or response';
 
 /** A request with only default values is encoded as no bytes. */
 export function encodeMergeRequest({ field, context, quorum, isStrict }: MergeRequest): Buffer {

@@ -78,7 +78,8 @@ export const mergedHeaders = {
 
 export const errorHeaders = { error: 'Nats-Service-Error', errorCode: 'Nats-Service-Error-Code' } as const;
 
-/** The NOT_FOUND message for a missing key. Clients use it to distinguish a missing key from a missing bucket. */
+// The next three texts must stay: released clients compare them, to tell a missing key from a missing bucket.
+/** The NOT_FOUND message for a missing key. */
 export const missingKeyMessage = 'no such key';
 /** The NOT_FOUND message for a missing lease. */
 export const missingLeaseMessage = 'no such lease';
@@ -105,7 +106,7 @@ const unfit = /[\t\n\r \ufffd]|(?:^|\.)(?:\.|$)/;
 export function unfitForSubject(text: string): string | undefined {
   if (!unfit.test(text)) return undefined;
   if (text.includes(lostBytes)) return 'bytes that are not UTF-8';
-  return /\s/.test(text) ? 'blanks' : 'an empty token';
+  return /\s/.test(text) ? 'whitespace' : 'an empty token';
 }
 
 /**

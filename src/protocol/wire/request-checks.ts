@@ -48,13 +48,15 @@ export function parseRequest(
   } catch {
     parsed = undefined;
   }
-  if (!isObject(parsed)) throw bad(`${what} is a JSON object`);
+  if (!isObject(parsed)) throw bad(`${what} must be a JSON object`);
   const { op, ...fields } = parsed;
   if (typeof op !== 'string' || !Object.hasOwn(operations, op)) {
-    throw bad(`${what}: unknown operation ${brief(op)}; there are ${Object.keys(operations).join(', ')}`);
+    // "unknown operation" must stay: released clients search for it.
+    throw bad(`${what}: unknown operation ${brief(op)}; it must be one of ${Object.keys(operations).join(', ')}`);
   }
   const checks = operations[op] as Readonly<Record<string, FieldCheck>>;
   for (const name of isStrict(op) ? Object.keys(fields) : []) {
+    // This text must stay: released clients compare its end.
     if (!Object.hasOwn(checks, name)) throw bad(`${op} takes no field ${brief(name)}`);
   }
   for (const [name, field] of Object.entries(checks)) {

@@ -13,18 +13,19 @@ const readIndexAnswer = codec<ReadIndexAnswer>(messages.ReadIndexAnswer);
 
 export const encodeScanRequest = (request: ScanRequest): Buffer => encode(scanRequest, request);
 
-export const decodeScanRequest = (payload: Buffer): ScanRequest => decode(scanRequest, payload, 'not a scan request');
+export const decodeScanRequest = (payload: Buffer): ScanRequest =>
+  decode(scanRequest, payload, 'malformed scan request');
 
 export const encodeScanPage = (page: ScanPage): Buffer => encode(scanPage, page);
 
-export const decodeScanPage = (payload: Buffer): ScanPage => decode(scanPage, payload, 'not a scan page');
+export const decodeScanPage = (payload: Buffer): ScanPage => decode(scanPage, payload, 'malformed scan response');
 
 export const encodeReadIndexRequest = (request: ReadIndexRequest): Buffer => encode(readIndexRequest, request);
 
 export const decodeReadIndexRequest = (payload: Buffer): ReadIndexRequest =>
-  decode(readIndexRequest, payload, 'not a question for read indexes');
+  decode(readIndexRequest, payload, 'malformed read index request');
 
 export const encodeReadIndexAnswer = (answer: ReadIndexAnswer): Buffer => encode(readIndexAnswer, answer);
 
 export const decodeReadIndexAnswer = (payload: Buffer): ReadIndexAnswer =>
-  decode(readIndexAnswer, payload, 'not an answer with read indexes');
+  decode(readIndexAnswer, payload, 'malformed read index response');

@@ -27,7 +27,7 @@ export type PublicAnswerName = keyof typeof answers;
 
 /** Throws BAD_REQUEST for malformed input. */
 export const decodePublicRequest = (name: PublicRequestName, payload: Buffer): object =>
-  decode<object>(requests[name], strictReader(payload), `the body is no ${name}`);
+  decode<object>(requests[name], strictReader(payload), `the body is not a valid protobuf ${name}`);
 
 /** Whether the message had fields with an unknown number or a wrong wire type. Nested messages are not examined. */
 export const hasUnknownFields = (message: object): boolean =>
@@ -63,4 +63,4 @@ export const encodePublicRequest = <Name extends PublicRequestName>(name: Name, 
 
 /** Throws BAD_REQUEST for malformed input. Decoded bytes are views of the input, and unknown fields are skipped. */
 export const decodePublicAnswer = <Name extends PublicAnswerName>(name: Name, payload: Buffer): Answers[Name] =>
-  decode<Answers[Name]>(answers[name], payload, `the answer is no ${name}`);
+  decode<Answers[Name]>(answers[name], payload, `the response is not a valid protobuf ${name}`);

@@ -60,6 +60,6 @@ export const positionText = (position: number): string => position.toString(16).
 
 export function checkSplitLevel(map: ClusterMap): void {
   if (supports(levelOf(map), 'splits')) return;
-  const message = `splits need feature level ${levelFor('splits')}, and the cluster has ${levelOf(map)}: kvctl cluster status says what it waits for`;
+  const message = `splits require feature level ${levelFor('splits')}, but the cluster has ${levelOf(map)}; kvctl cluster status shows which nodes to upgrade`;
   throw new RingraftError('CONFIG', message);
 }

@@ -93,25 +93,27 @@ export function parseScope(text: string): TransactionScope {
   const separator = rest.indexOf(scopeMark);
   const buckets = separator < 0 ? rest : rest.slice(0, separator);
   if (buckets.length < 2 || !buckets.every((bucket) => bucketNamePattern.test(bucket))) {
-    throw malformed(`has the names of two or more buckets after the ${scopeMark}`);
+    throw malformed(`must name two or more buckets after the ${scopeMark}`);
   }
   if (buckets.some((bucket, at) => at > 0 && bucket <= (buckets[at - 1] as string))) {
-    throw malformed('names each bucket once, in ascending ASCII order');
+    throw malformed('must name each bucket once, in ascending ASCII order');
   }
   const cells = separator < 0 ? [] : rest.slice(separator + 1, -1);
   if (separator >= 0 && (rest.at(-1) !== end || cells.length % buckets.length !== 0)) {
-    throw malformed(`has rows of one token per bucket after the second ${scopeMark}, and ends with ${end}`);
+    throw malformed(
+      `must have one token per bucket for each level of the key prefixes after the second ${scopeMark}, and end with ${end}`,
+    );
   }
   return buckets.map((bucket, column) => {
     const own = cells.filter((_, at) => at % buckets.length === column);
     const tokens = own.slice(0, own.findLastIndex((token) => token !== noToken) + 1);
     if (fitsScope(tokens)) return { bucket, tokens };
-    throw malformed(`has key prefixes of at most ${maxPrefixTokens} whole tokens and ${maxPrefixBytes} bytes`);
+    throw malformed(`must have key prefixes of at most ${maxPrefixTokens} whole tokens and ${maxPrefixBytes} bytes`);
   });
 }
 
 export function checkScopeSize({ length }: TransactionScope): void {
   if (length <= maxScopeBuckets) return;
-  const message = `the subject of a transaction names at most ${maxScopeBuckets} buckets, not ${length}; nothing was changed`;
+  const message = `the subject of a transaction can name at most ${maxScopeBuckets} buckets, not ${length}; nothing was changed`;
   throw new RingraftError('TOO_LARGE', message);
 }

@@ -151,11 +151,11 @@ export type Decision = {
 
 export const encodeKeyLock = (lock: KeyLock): Buffer => encode(codec<KeyLock>(messages.KeyLock), lock);
 export const decodeKeyLock = (payload: Buffer): KeyLock =>
-  decode(codec<KeyLock>(messages.KeyLock), payload, 'not the lock of a key');
+  decode(codec<KeyLock>(messages.KeyLock), payload, 'malformed transaction lock');
 
 export const encodeDecision = (decision: Decision): Buffer => encode(codec<Decision>(messages.Decision), decision);
 export const decodeDecision = (payload: Buffer): Decision =>
-  decode(codec<Decision>(messages.Decision), payload, 'not the decision of a transaction');
+  decode(codec<Decision>(messages.Decision), payload, 'malformed transaction outcome');
 
 /** The keys that a step touches in its own shard, possibly with duplicates. */
 export const keysOfStep = ({ kind, keys, comparisons, thenDo, elseDo }: TransactionStep): readonly KeyName[] =>

@@ -59,7 +59,7 @@ export const encodeVersions = ({ versions, more }: Versions): Buffer =>
 
 /** Values are views of the input. Throws BAD_REQUEST. */
 export function decodeVersions(bytes: Buffer): Versions {
-  const { versions, more } = decode(messages.Versions, bytes, 'the versions of a value do not read');
+  const { versions, more } = decode(messages.Versions, bytes, 'malformed list of versions');
   return {
     versions: (versions ?? []).map(({ revision, writtenAtMs, kind, value, mark, ...traits }) => ({
       revision: revision ?? 0,

@@ -20,14 +20,15 @@ const wrong = (message: string, code: 'BAD_REQUEST' | 'TOO_LARGE' = 'BAD_REQUEST
   new RingraftError(code, message, { fields: { option: 'filter' } });
 
 function faultOf(pattern: string): string | undefined {
-  if (/[\s\p{Cc}\p{Surrogate}\ufffd]/u.test(pattern)) return 'has white space or characters that are not text';
+  if (/[\s\p{Cc}\p{Surrogate}\ufffd]/u.test(pattern))
+    return 'cannot contain whitespace, control characters or invalid Unicode';
   const tokens = pattern.split('.');
-  if (tokens.includes('')) return 'has an empty token';
-  if (tokens.slice(0, -1).includes('>')) return 'has > before its last token';
+  if (tokens.includes('')) return 'has an empty token: remove the leading, trailing or doubled dot';
+  if (tokens.slice(0, -1).includes('>')) return 'can have > only as its last token';
   // NATS would take such a token literally, but its author nearly always means a glob.
   const isGlob = tokens.some((token) => token.length > 1 && /[*>]/.test(token));
   return isGlob
-    ? 'has a wildcard inside a token: * and > stand alone between dots, and prefix matches any beginning'
+    ? 'has a wildcard inside a token: * and > must stand alone between dots; use a prefix to match the beginning of keys'
     : undefined;
 }
 
@@ -60,10 +61,10 @@ export class WildcardFilter {
   constructor(given: FilterPatterns) {
     const all = [...new Set([given].flat())].sort();
     this.text = all.join(' ');
-    if (all.length === 0) throw wrong('a filter has at least one pattern');
+    if (all.length === 0) throw wrong('a filter must have at least one pattern');
     if (all.length > maxFilterPatterns || Buffer.byteLength(this.text) > maxFilterBytes) {
       throw wrong(
-        `a filter has at most ${maxFilterPatterns} patterns, and ${maxFilterBytes} bytes in all`,
+        `a filter can have at most ${maxFilterPatterns} patterns and ${maxFilterBytes} bytes in total`,
         'TOO_LARGE',
       );
     }

@@ -240,7 +240,7 @@ test(
     await s.put('a', 'after');
     s.network.weather.damage = 0;
     t.true(s.network.counts.damaged > 10, `${s.network.counts.damaged} damaged`);
-    t.true(s.logged('dropped a malformed envelope') > 0);
+    t.true(s.logged('dropped a malformed Raft message') > 0);
     t.true(s.logged('dropped a damaged snapshot message') > 0);
     t.true(installed(s) >= 1);
     t.true(node.isUp);
@@ -264,7 +264,7 @@ test(
     node.start();
     await untilCaughtUp(s, node, 60_000);
     t.is(changed, 1);
-    t.is(s.logged('a snapshot could not be staged'), 1);
+    t.is(s.logged('could not store an incoming Raft snapshot'), 1);
     t.is(s.logged('a snapshot transfer failed'), 1);
     t.is(installed(s), 1);
     t.true(node.isUp);

@@ -75,7 +75,7 @@ export class NumberedPuts {
         }
       }
       for (const { number, outcome = '', revision } of puts) {
-        const isDefinite = /^ok$|no responders|nothing was written|is changing/.test(outcome);
+        const isDefinite = /^ok$|no responders|nothing was written|is taking over the JetStream writes/.test(outcome);
         if (isDefinite && revisions.get(number) !== revision)
           found.push(`${name}: ${number} has revision ${revisions.get(number)}, but got "${outcome}" and ${revision}`);
       }

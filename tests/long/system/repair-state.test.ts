@@ -52,7 +52,11 @@ t.test(
     cluster.startNode('n3');
     const damaged = await untilStatus(cluster, client, 'n3', ({ shards: all }) => all.length === shards + 1);
     for (const shard of damaged.shards) {
-      t.match(shard, { role: 'damaged', damage: 'there is state and no log' }, `shard ${shard.shardId}`);
+      t.match(
+        shard,
+        { role: 'damaged', damage: 'the replica has stored data, but its log is missing' },
+        `shard ${shard.shardId}`,
+      );
     }
     const shown = await cluster.kvctl(['status', '-o', 'json']);
     t.equal(shown.code, 1, 'kvctl status: not well');

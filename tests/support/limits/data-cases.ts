@@ -27,7 +27,7 @@ export const dataCases: LimitCases = {
       const maxBytes = p.stated(524_288);
       await p.done(p.subject('put', 'k'), Buffer.alloc(maxBytes));
       await p.refused('TOO_LARGE', /524288 bytes/, [p.subject('put', 'k'), Buffer.alloc(maxBytes + 1)]);
-      await p.refused('TOO_LARGE', /larger than a value may be/, [p.subject('append', 'k'), 'x']);
+      await p.refused('TOO_LARGE', /would exceed the maximum value size/, [p.subject('append', 'k'), 'x']);
     },
   },
   'large value': {
@@ -44,7 +44,7 @@ export const dataCases: LimitCases = {
     async run(p) {
       await p.done(p.subject('put', 'k'), Buffer.alloc(100));
       await p.refused('TOO_LARGE', /100 bytes/, [p.subject('put', 'k'), Buffer.alloc(101)]);
-      await p.refused('TOO_LARGE', /larger than a value may be/, [p.subject('append', 'k'), 'x']);
+      await p.refused('TOO_LARGE', /would exceed the maximum value size/, [p.subject('append', 'k'), 'x']);
     },
   },
   counter: {

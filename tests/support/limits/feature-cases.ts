@@ -110,7 +110,7 @@ export const featureCases: LimitCases = {
         const responses = await Promise.all(times(100, (at) => p.node.ask(...grant(asked + at))));
         granted += responses.filter(({ error }) => error === undefined).length;
       }
-      await p.refused('TOO_LARGE', /leases and leased keys fill/, grant(asked));
+      await p.refused('TOO_LARGE', /leases and their keys have used up/, grant(asked));
       await p.done(p.subject('renew'), { key: nameOf(0) });
       await p.node.client.put(p.bucket, 'plain', 'v');
       const { id } = await p.node.client.bucketNamed(p.bucket);
@@ -129,7 +129,7 @@ export const featureCases: LimitCases = {
     async run(p) {
       await p.done(p.subject('grant'), { key: '{a}', ttlMs: dayMs });
       for (const ttlMs of [999, dayMs + 1])
-        await p.refused('BAD_REQUEST', /1000 ms to 86400000 ms/, [p.subject('grant'), { key: '{b}', ttlMs }]);
+        await p.refused('BAD_REQUEST', /from 1 s to 24 h/, [p.subject('grant'), { key: '{b}', ttlMs }]);
     },
   },
   'leases of a shard': {
@@ -212,14 +212,14 @@ export const featureCases: LimitCases = {
       p.t.match(await countFound(p, { i: text }), { count: 1 });
       p.t.match(await countFound(p, { i: { prefix: text.slice(1) } }), { count: 1 });
       for (const condition of [{ prefix: text }, { gte: text }])
-        await p.refused('BAD_REQUEST', /first 512 bytes/, [p.subject('find'), { where: { i: condition } }]);
+        await p.refused('BAD_REQUEST', /at most 512 bytes/, [p.subject('find'), { where: { i: condition } }]);
     },
   },
   'bytes of a leaderless key': {
     bucket: { mode: 'leaderless', merge: 'set' },
     async run(p) {
       await p.done(p.subject('add', 'k'), Buffer.alloc(250_000, 'a'));
-      await p.refused('TOO_LARGE', /more than \d+ bytes/, [p.subject('add', 'k'), Buffer.alloc(13_000, 'b')]);
+      await p.refused('TOO_LARGE', /would exceed \d+ bytes/, [p.subject('add', 'k'), Buffer.alloc(13_000, 'b')]);
       const needs = new RegExp(`needs a max_payload of ${p.stated(4_195_456)} `);
       await p.refused('TOO_LARGE', needs, () => p.node.client.add(p.bucket, 'k', Buffer.alloc(2 ** 20)));
     },
@@ -333,7 +333,7 @@ export const featureCases: LimitCases = {
       const name = 'n'.repeat(p.stated(63) + 1);
       await createIndex(p, name.slice(1), '$');
       await p.refused('BAD_REQUEST', /at most 63/, () => createIndex(p, name, '$'));
-      await p.refused('BAD_REQUEST', /at most 63/, () => client.manage({ op: 'createBucket', name }));
+      await p.refused('BAD_REQUEST', /1 to 63 letters/, () => client.manage({ op: 'createBucket', name }));
       await p.refused('BAD_REQUEST', /at most 63/, () =>
         client.manage({ op: 'join', node: { id: name, zone: 'z', weight: 1 } }),
       );

@@ -94,10 +94,10 @@ export const loadCases: LimitCases = {
         const get: Request = [p.subject('get', 'k'), '', { 'Kv-Timeout': `${timeoutMs}` }];
         const all = await Promise.all(await p.node.sendTogether(times(1000, () => get)));
         const inTime = all.filter(({ error }) => error?.code !== 'TIMEOUT');
-        const isRefused = inTime.some(({ error }) => error?.message.includes('too much waits'));
+        const isRefused = inTime.some(({ error }) => error?.message.includes('too many responses waiting'));
         return isRefused && inTime.some(({ error }) => error === undefined) && inTime;
       });
-      p.checkBusy(responses, /too much waits to be sent/);
+      p.checkBusy(responses, /too many responses waiting to be sent/);
       p.t.ok(responses.every(({ error, body }) => error !== undefined || body.equals(largeValue)));
     },
   },

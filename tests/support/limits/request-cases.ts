@@ -33,7 +33,7 @@ export const requestCases: LimitCases = {
       const { results } = await p.json<{ results: { error?: Failure }[] }>(p.subject('batch'), { ops });
       const failures = results.flatMap(({ error }) => error ?? []);
       p.t.equal(failures.length, 1);
-      p.checkRefusal(failures[0], 'TOO_LARGE', /ask for it alone/);
+      p.checkRefusal(failures[0], 'TOO_LARGE', /request it separately/);
     },
   },
   headers: {
@@ -150,7 +150,7 @@ export const requestCases: LimitCases = {
   'values that a transaction reads': {
     async run(p) {
       const transaction = { if: [{ key: 'a', revision: 0 }], else: [...(await largeValues(p)), ...puts(1)] };
-      await p.refused('TOO_LARGE', /does not fit into one message/, [p.subject('txn'), transaction]);
+      await p.refused('TOO_LARGE', /do not fit into one message/, [p.subject('txn'), transaction]);
     },
   },
 };

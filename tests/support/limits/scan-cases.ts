@@ -94,7 +94,7 @@ export const scanCases: LimitCases = {
         if (error?.message.startsWith('no snapshot was taken') !== true)
           ids.push(JSON.parse(body.toString()).snapshotId);
       }
-      await p.refused('BUSY', /the bucket has 4 open snapshots/, request);
+      await p.refused('BUSY', /the bucket has reached the limit of 4 open read snapshots/, request);
       for (const snapshotId of ids) await p.done(p.subject('scan'), { snapshotId, release: true });
       p.t.equal(await p.node.client.count(p.bucket, { snapshot: true }), 2, 'a release makes way');
     },

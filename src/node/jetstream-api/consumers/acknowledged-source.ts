@@ -90,7 +90,10 @@ export class AcknowledgedSource implements Source {
     this.subscription = bus.subscribe('client', `${this.root}>`, (message) => this.onAcknowledgement(message));
     await bus.flush('client');
     if (this.subscription.refusal !== undefined)
-      throw new RingraftError('DENIED', "the nodes' user may not subscribe to $JS.ACK.>: use ack_policy none");
+      throw new RingraftError(
+        'DENIED',
+        "the nodes' NATS user may not subscribe to $JS.ACK.>; grant that permission, or use ack_policy none",
+      );
     await this.source.open();
   }
 

@@ -59,7 +59,10 @@ export abstract class BaseSource<Bucket extends MapBucket> {
     if (isDeliverable(key)) return true;
     const fields = { bucket: this.bucket.name, key: key.slice(0, 200) };
     if (!this.hasWarned)
-      this.parts.logger.warn(fields, 'a JetStream consumer leaves out a key that no message can carry');
+      this.parts.logger.warn(
+        fields,
+        'a JetStream consumer skips a key that is not a valid subject, contains @ or is too long: rename the key, or read it through the NATS API',
+      );
     this.hasWarned = true;
     return false;
   }

@@ -13,7 +13,11 @@ export class Budget {
   /** Throws BUSY if the bytes do not fit. Any number fits while nothing else is held. */
   charge(bytes: number): void {
     while (this.usedBytes + bytes > this.maxBytes && this.usedBytes > 0 && bytes > 0) {
-      if (!this.makeSpace()) throw new RingraftError('BUSY', 'the consumers of this node hold too many entries');
+      if (!this.makeSpace())
+        throw new RingraftError(
+          'BUSY',
+          'the JetStream consumers on this node have reached their memory limit; retry later, or use a narrower filter',
+        );
     }
     this.usedBytes += bytes;
   }

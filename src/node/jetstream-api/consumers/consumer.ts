@@ -171,7 +171,10 @@ export abstract class Consumer {
       else if (error.code === 'NOT_FOUND') this.end('bucketRemoved');
       else if (error.code === 'TOO_LARGE') this.endAsTooLarge(error.message);
       else if (!this.hasEnded) {
-        this.parts.logger.warn({ bucket: this.bucket, error: error.message }, 'a JetStream consumer has failed');
+        this.parts.logger.warn(
+          { bucket: this.bucket, error: error.message },
+          'a JetStream consumer has failed: its client must create a new one',
+        );
         this.end('lost');
       }
       return [];
@@ -217,7 +220,10 @@ export abstract class Consumer {
   /** Tells the client why, because it would otherwise miss the value or wait for it. The status is JetStream's for that case. */
   private endAsTooLarge(why: string): void {
     if (this.hasEnded) return;
-    this.parts.logger.warn({ bucket: this.bucket, error: why }, 'a JetStream consumer has failed');
+    this.parts.logger.warn(
+      { bucket: this.bucket, error: why },
+      'a JetStream consumer has failed: a message is too large to deliver',
+    );
     this.sendRefusal(statusLineOf(`Message Size Exceeds MaxBytes: ${why}`));
     this.end('deleted');
   }

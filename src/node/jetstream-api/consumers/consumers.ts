@@ -157,20 +157,23 @@ export class Consumers {
     const settings = settingsOf(bucketName, named, config, randomBytes(8).toString('hex'));
     if ('error' in settings) return settings;
     if (settings.type === 'push' && !mayAnswer(settings.deliverSubject))
-      return badRequest('deliver_subject is a subject of the cluster itself');
+      return badRequest('deliver_subject is reserved for the cluster; use an inbox subject');
     const configBytes = Buffer.byteLength(JSON.stringify(settings.config));
     if (configBytes + besideConfigBytes > bus.maxPayloadBytes)
-      return badRequest(`config does not fit into a response of ${bus.maxPayloadBytes} bytes`);
+      return badRequest(`the consumer config is too large for a response of ${bus.maxPayloadBytes} bytes`);
     const bucket = await client.bucketNamed(bucketName);
     if (bucket.merging !== undefined) return leaderlessRefusal('CONSUMER.CREATE', bucket);
     if (settings.seek !== undefined && !isOrdered(bucket) && !(settings.seek === 'last' && settings.filter.isOneKey))
       return unserved(
         'CONSUMER.CREATE',
-        'deliver_policy by_start_time, or last of several keys, requires an ordered bucket',
+        'deliver_policy by_start_time, or deliver_policy last for several keys, requires an ordered bucket',
       );
     await this.untilDeliverable(leaf, () => isHidden(leaf, settings, replyTo));
     if (this.held.size + this.opening >= maxConsumers && !this.endOldest('isIdle')) {
-      throw new RingraftError('BUSY', `this node has ${maxConsumers} consumers`);
+      throw new RingraftError(
+        'BUSY',
+        `this node has reached its limit of ${maxConsumers} consumers; stop unused watchers, or retry later`,
+      );
     }
     const chargedBytes = configBytes > maxFreeConfigBytes ? configBytes * memoryPerConfigByte : 0;
     this.configBudget.charge(chargedBytes);
@@ -194,7 +197,10 @@ export class Consumers {
       this.warnedMs = clock.nowMs();
       logger.warn({ problem: hiddenClient }, 'a JetStream consumer was refused');
     }
-    throw new RingraftError('UNREACHABLE', `this node cannot deliver: ${leaf.problem ?? hiddenClient}`);
+    throw new RingraftError(
+      'UNREACHABLE',
+      `this node cannot deliver messages to the consumer: ${leaf.problem ?? hiddenClient}`,
+    );
   }
 
   /** Turns a start at the last match or at a time into one that a source knows. */
@@ -365,7 +371,7 @@ export class Consumers {
 }
 
 const hiddenClient =
-  "NATS does not announce the client's inbox on the leaf connection. Turn off leafnodes.isolate_leafnode_interest, " +
+  "NATS does not announce the client's inbox on the leaf link. Turn off leafnodes.isolate_leafnode_interest, " +
   "or check that the nodes' user may publish to the inbox";
 
 /**
@@ -386,5 +392,5 @@ function withoutLeaf(bucket: string): Refusal {
     `add \`leafnodes { port: 7422, ${leafAuthorization} }\` to the configuration of nats-server, ` +
     'and nats://USER:PASSWORD@HOST:7422 to jetstreamLeafServers (docs/deployment.md#the-leaf-link)';
   const instead = `kv.scan.${bucket} for keys, kv.watch.${bucket} for changes, kv.history.${bucket} for versions`;
-  return unserved('CONSUMER.CREATE', `keys, history and watch need a leaf connection: ${how}. Or ask ${instead}`);
+  return unserved('CONSUMER.CREATE', `keys, history and watch require a leaf link: ${how}. Or use ${instead}`);
 }

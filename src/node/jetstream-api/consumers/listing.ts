@@ -57,10 +57,7 @@ export class Listing {
     }));
     const moreBytes = sizeOf(kept) - sizeOf(this.versions.get(key) ?? []);
     if (this.bytes + moreBytes > budget.maxBytes) {
-      throw new RingraftError(
-        'TOO_LARGE',
-        `the keys to list take more than ${budget.maxBytes} bytes: use a narrower filter`,
-      );
+      throw new RingraftError('TOO_LARGE', `the list of keys exceeds ${budget.maxBytes} bytes: use a narrower filter`);
     }
     budget.charge(moreBytes);
     this.bytes += moreBytes;

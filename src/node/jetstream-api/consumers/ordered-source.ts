@@ -64,8 +64,11 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
     this.take(isFromNow || first.isDiverged ? { ...first, upTo: first.head.revision } : first);
     while (!this.isCaughtUp && this.buffer.length === 0) {
       if (clock.nowMs() >= endsMs)
-        throw new RingraftError('TIMEOUT', 'no key was found in time: begin the filter without a wildcard');
-      if (!(await this.fetch(0))) throw new RingraftError('BUSY', 'the bucket was rolled back');
+        throw new RingraftError(
+          'TIMEOUT',
+          'timed out searching for a matching key; use a filter that does not begin with a wildcard',
+        );
+      if (!(await this.fetch(0))) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
     }
     if (!this.isCaughtUp) this.expected = await this.count(first, Math.min(endsMs, clock.nowMs() + maxCountingMs));
   }
@@ -153,7 +156,10 @@ export class OrderedSource extends BaseSource<OrderedBucket> implements Source {
     });
     if (!page || page.isDiverged) return false;
     if (query.pin !== undefined && (page.node !== query.pinnedAt || page.head.revision !== query.retainedUpTo)) {
-      logger.warn({ bucket: bucket.name }, 'a JetStream listing has lost its pin, and may be longer than it announced');
+      logger.warn(
+        { bucket: bucket.name },
+        'a JetStream listing lost its fixed view of the bucket, and may deliver more entries than it announced; no action is needed',
+      );
       this.unpin();
     }
     this.take(page);

@@ -40,13 +40,14 @@ function parse(text: string): PullRequest | MessageStatus {
   const body = bodyOf(text);
   if (body === undefined) return badPull('invalid JSON');
   const fraction = numbers.find((name) => !Number.isInteger(body[name] ?? 0));
-  if (fraction !== undefined) return badPull(`${fraction} is not an integer`);
-  if (typeof (body.no_wait ?? false) !== 'boolean') return badPull('no_wait is not a boolean');
+  if (fraction !== undefined) return badPull(`${fraction} must be an integer`);
+  if (typeof (body.no_wait ?? false) !== 'boolean') return badPull('no_wait must be true or false');
   const unserved = ofPriorityGroups.find((name) => body[name]);
-  if (unserved !== undefined) return badPull(`${unserved} needs priority groups, which are not served`);
+  if (unserved !== undefined) return badPull(`${unserved} requires priority groups, which Ringraft does not support`);
   const [expiresMs, heartbeatMs] = [msOf(body.expires), msOf(body.idle_heartbeat)];
   if (heartbeatMs > 0 && heartbeatMs * 2 > expiresMs) return badPull('heartbeat value too large');
-  if (heartbeatMs > 0 && heartbeatMs < minHeartbeatMs) return badPull(`idle_heartbeat is below ${minHeartbeatMs} ms`);
+  if (heartbeatMs > 0 && heartbeatMs < minHeartbeatMs)
+    return badPull(`idle_heartbeat must be at least ${minHeartbeatMs} ms`);
   return {
     batch: (body.batch ?? 0) as number,
     // The JavaScript clients send a negative number when they have miscounted, and nats-server takes it for no limit.
@@ -61,7 +62,8 @@ function parse(text: string): PullRequest | MessageStatus {
 export function pullRequestOf(replyTo: string, text: string, settings: PullSettings): PullRequest | MessageStatus {
   const { inboxRoot, maxBatch, maxExpiresMs, maxRequestBytes } = settings;
   if (!isLiteralSubject(replyTo)) return badPull('the reply subject is too long or has wildcards');
-  if (!replyTo.startsWith(inboxRoot)) return badPull('the consumer was created with another inbox prefix');
+  if (!replyTo.startsWith(inboxRoot))
+    return badPull('the reply subject must have the inbox prefix that the consumer was created with');
   const request = parse(text);
   if ('code' in request) return request;
   const exceeded = (limit: string): MessageStatus => ({ code: 409, description: `Exceeded MaxRequest${limit}` });

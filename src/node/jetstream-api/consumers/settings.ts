@@ -144,14 +144,14 @@ function configOf(given: object): { readonly config: Config } | Refusal {
 function unservedIn(config: Config): string | undefined {
   const unservedFields = ['durable_name', 'deliver_group', 'rate_limit_bps', 'pause_until', 'priority_groups'];
   const setting = unservedFields.find((name) => config[name]);
-  if (setting !== undefined) return `a consumer of a Ringraft bucket has no ${setting}`;
+  if (setting !== undefined) return `Ringraft does not support the consumer setting ${setting}`;
   if (config.ack_policy !== 'none' && !config.deliver_subject)
-    return 'a pull consumer of a Ringraft bucket needs ack_policy none';
+    return 'a pull consumer of a Ringraft bucket requires ack_policy none';
   if (!['none', 'all', 'explicit'].includes(config.ack_policy as string))
-    return 'the ack_policy of a consumer of a Ringraft bucket is none, all or explicit';
-  if (config.replay_policy !== 'instant') return 'a consumer of a Ringraft bucket needs replay_policy instant';
+    return 'ack_policy must be none, all or explicit';
+  if (config.replay_policy !== 'instant') return 'a consumer of a Ringraft bucket requires replay_policy instant';
   if (starts.has(config.deliver_policy)) return undefined;
-  return `the deliver_policy of a consumer is one of ${[...starts.keys()].join(', ')}`;
+  return `deliver_policy must be one of ${[...starts.keys()].join(', ')}`;
 }
 
 /** A start at the first sequence or before 1970 leaves nothing out, so it is accepted with any policy. */
@@ -175,7 +175,7 @@ function filterOf({ filter_subject: one, filter_subjects: many }: Config, bucket
   const filters = subjects.map((subject) => (subject === '>' ? subject : keyOf(subject, bucket)));
   const isValid = (filter: string | undefined): filter is string =>
     filter !== undefined && unfitForSubject(filter) === undefined && !/(?:^|\.)>\./.test(filter);
-  if (!filters.every(isValid)) return badRequest(`a filter is a valid subject that begins with $KV.${bucket}.`);
+  if (!filters.every(isValid)) return badRequest(`a filter must be a valid subject that begins with $KV.${bucket}.`);
   return filterOfAll(filters.length === 0 ? ['>'] : filters);
 }
 
@@ -196,10 +196,10 @@ function withAcks(common: ConsumerSettings, config: Config): ConsumerSettings | 
 
 function pushSettingsOf(common: ConsumerSettings, config: Config): PushSettings | Refusal {
   const { deliver_subject: deliverSubject } = config;
-  if (!isLiteralSubject(deliverSubject)) return badRequest('deliver_subject is not a valid subject without wildcards');
+  if (!isLiteralSubject(deliverSubject)) return badRequest('deliver_subject must be a valid subject without wildcards');
   const heartbeatMs = msOf(config.idle_heartbeat);
   if (heartbeatMs !== 0 && heartbeatMs < minHeartbeatMs)
-    return badRequest(`idle_heartbeat is below ${minHeartbeatMs} ms`);
+    return badRequest(`idle_heartbeat must be at least ${minHeartbeatMs} ms`);
   const acknowledged = withAcks(common, config);
   if ('error' in acknowledged) return acknowledged;
   const inactiveMs = Math.min(common.inactiveMs, maxInactiveMs);
@@ -219,7 +219,7 @@ function pullSettingsOf(common: ConsumerSettings, config: Config, replyTo: strin
   const wrong = ['max_waiting', 'max_batch', 'max_expires', 'max_bytes'].find(
     (name) => !Number.isInteger(config[name] ?? 0),
   );
-  if (wrong !== undefined) return badRequest(`${wrong} is not an integer`);
+  if (wrong !== undefined) return badRequest(`${wrong} must be an integer`);
   const maxWaiting = Number(config.max_waiting) || usualMaxWaiting;
   return {
     ...{ ...common, type: 'pull', inboxRoot: inboxRootOf(replyTo), maxWaiting },
@@ -249,7 +249,7 @@ export function settingsOf(
   const name = named.name ?? (config.name || newName);
   if (typeof name !== 'string' || !consumerNamePattern.test(name) || (config.name || name) !== name) {
     return badRequest(
-      'a consumer is named with up to 255 ASCII characters but . * > \\ / @ and spaces, the same in the subject and in config',
+      'invalid consumer name: it must have 1 to 255 ASCII characters other than . * > \\ / @ and spaces, and be the same in the subject and in config',
     );
   }
   const filter = filterOf(config, bucket);

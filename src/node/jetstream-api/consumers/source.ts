@@ -78,7 +78,7 @@ export class EntrySource extends BaseSource<MapBucket> implements Source {
   private leftMs(): number {
     const leftMs = Math.ceil(this.deadlineMs - this.parts.clock.nowMs());
     if (leftMs > 0) return leftMs;
-    const why = 'a shard has no leader, or there are too many: use a narrower filter';
+    const why = 'a shard has no leader, or there are too many keys; retry, or use a narrower filter';
     throw new RingraftError('TIMEOUT', `the keys were not listed within ${maxListingMs} ms: ${why}`);
   }
 

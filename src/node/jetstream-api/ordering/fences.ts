@@ -41,10 +41,16 @@ export const fenceOperation = (key: Buffer): Operation =>
   writeOperation(OperationKind.Fence, systemBucketId, key, emptyBytes, {});
 
 const receiverChanged = (): RingraftError =>
-  new RingraftError('BUSY', 'nothing was written: another node may have received later writes during a failover');
+  new RingraftError(
+    'BUSY',
+    'nothing was written: another node may have received later writes during a failover; read the key before you retry',
+  );
 
 export const waitedTooLong = (): RingraftError =>
-  new RingraftError('BUSY', 'nothing was written: the write timed out while it waited for earlier writes');
+  new RingraftError(
+    'BUSY',
+    'nothing was written: the write timed out while it waited for earlier writes; retry, or send fewer at once',
+  );
 
 export class Fences {
   private arcs: FencedArc[] = [];

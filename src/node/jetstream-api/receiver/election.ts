@@ -60,7 +60,7 @@ const firstReceiverMs = 20;
 const maxRank = 8;
 const maxHeldMs = 5000;
 
-const changing = new RingraftError('NO_LEADER', 'the node that receives writes is changing: send the write again');
+const changing = new RingraftError('NO_LEADER', 'another node is taking over the JetStream writes; retry the write');
 
 /** Lower is nearer to where the settings want leaders. */
 function distanceOf({ nodes, settings }: ClusterMap, id: NodeId): number {

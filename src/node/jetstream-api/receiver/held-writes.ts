@@ -6,7 +6,10 @@ export type ArrivedWrite = { readonly message: BusMessage; readonly arrivedMs: n
 
 /** The memory of a message beside its payload and subject. */
 const overheadBytes = 256;
-const tooMany = new RingraftError('BUSY', 'too many writes are waiting for a change of the receiving node');
+const tooMany = new RingraftError(
+  'BUSY',
+  'too many JetStream writes are waiting while another node takes them over; retry shortly',
+);
 
 export class HeldWrites {
   private writes: ArrivedWrite[] = [];

@@ -25,8 +25,8 @@ export type Step = { readonly op: 'invite' | 'forward' | 'release'; readonly nod
 
 const node = required('a node id', (value) => isText(value) && isNodeId(value as string));
 const text = optional('a string', isText);
-const epoch = optional('a whole number', isCount);
-const step = { node, epoch: required('a whole number', isCount) };
+const epoch = optional('a non-negative integer', isCount);
+const step = { node, epoch: required('a non-negative integer', isCount) };
 const checks = {
   report: {
     node,

@@ -218,7 +218,10 @@ export class ScrubScheduler {
     this.totals.leaderlessCompared++;
     if (difference === undefined) return;
     this.totals.leaderlessDifferences++;
-    logger.error({ shardId, ...difference }, 'the leaderless replicas of a shard differ');
+    logger.error(
+      { shardId, ...difference },
+      'the leaderless replicas of a shard differ: those that contradict the majority sync again; verify with `kvctl shard check`',
+    );
     for (const node of odd) {
       if (node === places.nodeId) this.doubt(shardId);
       else this.tellOf(PeerRequest.Doubt, shardId, node);

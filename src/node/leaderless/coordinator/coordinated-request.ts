@@ -57,14 +57,25 @@ export function refusal(
 
 /** The response to a write that the client has given up on, and may have sent to another node. */
 export const tooLate = (requestId: number): OperationResult =>
-  refusal(requestId, 'BUSY', 'the write came too late, and was not done', false, nothingSeen);
+  refusal(
+    requestId,
+    'BUSY',
+    'nothing was written: the write reached this node after its deadline; retry',
+    false,
+    nothingSeen,
+  );
 
 /**
  * The response to a read when no reachable node holds the shard. Another coordinator may reach one; a client that finds
  * none treats the key as absent.
  */
 export function nothingInReach(requestId: number): OperationResult {
-  const result = refusal(requestId, 'NO_QUORUM', 'no copy of the key can be reached', false);
+  const result = refusal(
+    requestId,
+    'NO_QUORUM',
+    'no replica of the key is reachable; check that the nodes are up',
+    false,
+  );
   result.merged = encodeMergeFacts({ ...noFacts, context: nothingSeen, isQuorumMissed: true });
   result.servedLevel = ConsistencyLevel.Quorum;
   result.maybeStale = true;

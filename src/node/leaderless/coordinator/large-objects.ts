@@ -89,7 +89,8 @@ export class LargeObjects {
    */
   delayOf({ operation, key, leaveQueue }: CoordinatedRequest): string | undefined {
     const { store, memory, maxPendingWriteBytes } = this.parts;
-    if (store.pendingWriteBytes > maxPendingWriteBytes) return 'the store is behind with its writes';
+    if (store.pendingWriteBytes > maxPendingWriteBytes)
+      return 'the disk of this node is not keeping up with writes; retry later';
     if (leaveQueue === undefined || operation.kind === OperationKind.Delete) return undefined;
     const bytes = store.reader.storedBytesNow(key) ?? this.lastLarge.get(key.bucketId)?.bytes ?? 0;
     // The number of slots already limits how many large writes are in flight.
@@ -99,7 +100,14 @@ export class LargeObjects {
   /** Answers a request that was still waiting at its deadline. */
   drop({ operation, answer }: CoordinatedRequest): void {
     this.lateRequests++;
-    answer(refusal(operation.requestId, 'BUSY', 'the request waited on this node until its deadline', false));
+    answer(
+      refusal(
+        operation.requestId,
+        'BUSY',
+        'the request timed out in the queue of this node; raise the timeout, or send fewer requests at once',
+        false,
+      ),
+    );
   }
 
   /**

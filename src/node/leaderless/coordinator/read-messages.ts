@@ -82,7 +82,7 @@ export function readWanted(reader: ByteReader): readonly WantedKey[] {
     wanted.push({ key: { bucketId: reader.count() as ObjectKey['bucketId'], key: reader.piece() }, digest: undefined });
   }
   while (reader.hasMore) {
-    const one = wanted[reader.count()] ?? reader.refuse('a digest is of no key');
+    const one = wanted[reader.count()] ?? reader.refuse('a digest refers to a key that was not requested');
     one.digest = reader.hash();
   }
   return wanted;

@@ -110,7 +110,7 @@ export class ReadCoordinator {
     const replicas = this.parts.places.maxQuorumOf(this.parts.places.shardOf(key));
     const wanted = operation.level === ConsistencyLevel.One ? 1 : request.quorum || bucket.merging.readQuorum;
     if (wanted > replicas) {
-      const message = `a key has ${replicas} replicas: ${wanted} cannot answer`;
+      const message = `the read quorum must be at most ${replicas}, the number of replicas, not ${wanted}`;
       asked.answer(refusal(requestId, 'BAD_REQUEST', message, false));
       return;
     }
@@ -350,7 +350,7 @@ export class ReadCoordinator {
     const { found } = reading;
     const real = found.filter(({ isWhole }) => isWhole).length;
     if (isStrict && real < reading.wanted) {
-      const message = `${real} of the ${reading.wanted} replicas that bucket ${bucket.name} asks for answered`;
+      const message = `read quorum missed in bucket ${bucket.name}: ${real} of ${reading.wanted} required replicas responded; check that the nodes are up`;
       return refusal(requestId, 'NO_QUORUM', message, false);
     }
     if (found.length === 0) return nothingInReach(requestId);

@@ -86,7 +86,7 @@ export class Round {
   }
 
   private missed({ asked, wanted }: Waiting): OperationResult {
-    const message = `${this.replicas} of the ${wanted} replicas that bucket ${asked.bucket.name} asks for have the write`;
+    const message = `write quorum missed in bucket ${asked.bucket.name}: ${this.replicas} of ${wanted} required replicas confirmed the write, which may still reach the others`;
     return refusal(asked.operation.requestId, 'NO_QUORUM', message, true);
   }
 }

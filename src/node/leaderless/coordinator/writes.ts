@@ -202,15 +202,15 @@ export class WriteCoordinator {
     const replicas = places.replicasOf(shardId);
     const wanted = this.wantedBy(asked);
     if (wanted > places.maxQuorumOf(shardId)) {
-      const message = `a key has ${places.maxQuorumOf(shardId)} replicas: ${wanted} cannot have a write`;
+      const message = `the write quorum must be at most ${places.maxQuorumOf(shardId)}, the number of replicas, not ${wanted}`;
       return refusal(requestId, 'BAD_REQUEST', message, false);
     }
     if (operation.kind === OperationKind.Increment && operation.ttlMs > 0 && !places.supports('counterExpiry')) {
-      const message = `a counter has no time to live below feature level ${levelFor('counterExpiry')}: upgrade all nodes`;
+      const message = `a TTL on a counter requires feature level ${levelFor('counterExpiry')}; upgrade all nodes`;
       return refusal(requestId, 'BAD_REQUEST', message, false);
     }
     if (time.isUnknown && this.dependsOnTime(asked)) {
-      const message = `the clock of node ${places.nodeId} is behind its own data, and no other node has told it the time`;
+      const message = `the clock of node ${places.nodeId} is behind the timestamps of its data, and it cannot get the time from another node; correct the clock, or start the other nodes`;
       return refusal(requestId, 'BUSY', message, false);
     }
     const delay = this.parts.large.delayOf(asked);
@@ -218,7 +218,7 @@ export class WriteCoordinator {
     if (!isStrict) return undefined;
     const there = replicas.filter((node) => node === places.nodeId || !peers.isAway(node)).length;
     if (there >= wanted) return undefined;
-    const message = `${there} of the ${wanted} replicas that bucket ${bucket.name} asks for can be reached; nothing was written`;
+    const message = `nothing was written: ${there} of ${wanted} required replicas of bucket ${bucket.name} can be reached; check that the nodes are up`;
     return refusal(requestId, 'NO_QUORUM', message, false);
   }
 
@@ -233,7 +233,9 @@ export class WriteCoordinator {
     let isOver = false;
     const timer = clock.after(maxWaitMs, () => {
       isOver = true;
-      asked.answer(refusal(asked.operation.requestId, 'BUSY', 'this node has no copy of the key yet', false));
+      asked.answer(
+        refusal(asked.operation.requestId, 'BUSY', 'this node has no replica of the key yet; retry shortly', false),
+      );
     });
     return (copy, read) => {
       timer.cancel();
@@ -260,7 +262,7 @@ export class WriteCoordinator {
     const { operation, key, bucket, request } = asked;
     const isPartial = read !== undefined && read.views.length < read.needed && this.mayMiss(copy, asked, context);
     if (isPartial && asked.isStrict) {
-      const message = `${read.views.length} of the ${read.needed} replicas that have to be read first answered; nothing was written`;
+      const message = `nothing was written: the write must first read ${read.needed} replicas, and ${read.views.length} responded; check that the nodes are up`;
       asked.answer(refusal(operation.requestId, 'NO_QUORUM', message, false));
       return;
     }

@@ -141,12 +141,12 @@ export class ByteReader {
   }
 
   private end(): never {
-    throw new RingraftError('CORRUPT', 'a record of a leaderless bucket ends too early');
+    throw new RingraftError('CORRUPT', 'corrupt record of a leaderless bucket: it is truncated');
   }
 
   /** Throws CORRUPT, for a decoder that has read an invalid value. */
   refuse(what: string): never {
-    throw new RingraftError('CORRUPT', `a record of a leaderless bucket does not read: ${what}`);
+    throw new RingraftError('CORRUPT', `corrupt record of a leaderless bucket: ${what}`);
   }
 
   u8(): number {
@@ -168,9 +168,9 @@ export class ByteReader {
     for (let factor = 128; factor < Number.MAX_SAFE_INTEGER; factor *= 128) {
       const byte = this.u8();
       value += (byte & 127) * factor;
-      if (byte < 128) return Number.isSafeInteger(value) ? value : this.refuse('a number is too great');
+      if (byte < 128) return Number.isSafeInteger(value) ? value : this.refuse('a number is too large');
     }
-    return this.refuse('a number is too great');
+    return this.refuse('a number is too large');
   }
 
   long(): number {
@@ -178,7 +178,7 @@ export class ByteReader {
     if (at + longBytes > bytes.length) this.end();
     this.at = at + longBytes;
     const high = ((bytes[at] as number) << 16) | ((bytes[at + 1] as number) << 8) | (bytes[at + 2] as number);
-    if (high > maxHigh) this.refuse('a number is too great');
+    if (high > maxHigh) this.refuse('a number is too large');
     return high * 0x1_0000_0000 + bytes.readUInt32BE(at + 3);
   }
 

@@ -130,7 +130,10 @@ export const nothingSeen = Buffer.of(0);
 export function decodeCausalContext(bytes: Buffer, key: ContextKey): CausalContext {
   if (bytes.equals(nothingSeen)) return { newestUs: 0, events: new NodeClock(), counts: noCounts };
   if (bytes.length < checksumBytes || bytes.readUInt32BE() !== checksumOf(bytes, key)) {
-    throw new RingraftError('BAD_REQUEST', 'the context is not one that an answer about this key gave');
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'invalid causal context for this key; read the key, and pass the context of that response unchanged',
+    );
   }
   const reader = new ByteReader(bytes, checksumBytes);
   const newestUs = reader.count();

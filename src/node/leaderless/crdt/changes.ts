@@ -308,7 +308,10 @@ function aheadOf({ entries }: CrdtObject, { context }: Change, { timeUs }: Write
   if (context === undefined || context.newestUs <= timeUs + maxAheadUs) return undefined;
   if (entries.some((entry) => entry.timeUs >= context.newestUs)) return undefined;
   const seconds = Math.round((context.newestUs - timeUs) / 1e6);
-  return { code: 'BAD_REQUEST', message: `the context tells of a value that was written ${seconds} s from now` };
+  return {
+    code: 'BAD_REQUEST',
+    message: `the causal context has a timestamp ${seconds} s in the future; read the key again, and check the clocks of the nodes`,
+  };
 }
 
 function remove(work: Work): Changed {
@@ -336,7 +339,10 @@ function increment(work: Work): Changed | Refusal {
   const count = (mine?.count ?? 0) + by;
   const total = totalOf(counts) + by;
   if (!Number.isSafeInteger(count) || !Number.isSafeInteger(total)) {
-    return { code: 'BAD_REQUEST', message: `a value of kind ${merge} counts within 2^53` };
+    return {
+      code: 'BAD_REQUEST',
+      message: `the increment would take the ${merge === 'map' ? 'field' : 'counter'} outside the range from -2^53 to 2^53`,
+    };
   }
   // An increment without a TTL keeps the counter's expiry.
   const expiresAtMs = change.expiresAtMs || highest([0, ...counts.map((one) => one.expiresAtMs)]);
@@ -364,7 +370,7 @@ function touch(work: Work): Changed | Refusal {
   if (first === undefined) return { object: own, wasThere: false, total: 0 };
   const { value } = first;
   if (!there.every((entry) => entry.value.equals(value))) {
-    const message = `${there.length} values stand side by side: write one of them, with a time to live`;
+    const message = `cannot change the TTL of a key with ${there.length} siblings; put the value to keep, with the TTL`;
     return { code: 'CONFLICT', message };
   }
   const more = { value, expiresAtMs };
@@ -383,17 +389,17 @@ function excessOf(object: CrdtObject, merge: MergeKind, maxBytes: number, nowMs:
   if (allBytes <= maxBytes && (merge !== 'siblings' || object.entries.length <= maxSiblings)) return undefined;
   const entries = object.entries.filter((entry) => entry.isDeleted || isShown(entry, nowMs));
   if (merge === 'siblings' && entries.length > maxSiblings) {
-    return { code: 'CONFLICT', message: `${maxSiblings} values stand side by side: ${howToSettle}` };
+    return { code: 'CONFLICT', message: `the key has reached the limit of ${maxSiblings} siblings; ${howToSettle}` };
   }
   if (bytesOf(entries) <= maxBytes && allBytes <= 2 * maxBytes) return undefined;
   if (merge !== 'siblings' || entries.length === 1) {
     const neededBytes = Math.max(bytesOf(entries), Math.ceil(allBytes / 2));
     return {
       code: 'TOO_LARGE',
-      message: `the key would hold more than ${maxBytes} bytes, all that merges there together: it ${needsPayloadWords(payloadForLeaderlessKey(neededBytes))}`,
+      message: `the values of this leaderless key would exceed ${maxBytes} bytes in total: that ${needsPayloadWords(payloadForLeaderlessKey(neededBytes))}`,
     };
   }
-  return { code: 'CONFLICT', message: `more than ${maxBytes} bytes would stand side by side: ${howToSettle}` };
+  return { code: 'CONFLICT', message: `the siblings of the key would exceed ${maxBytes} bytes; ${howToSettle}` };
 }
 
-const howToSettle = 'read them, and write one with the context of that answer';
+const howToSettle = 'read the key, and write one value with the context of that response';

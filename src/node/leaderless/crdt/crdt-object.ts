@@ -170,7 +170,7 @@ function writeEntry(writer: ByteWriter, entry: Entry): void {
 export function readObject(reader: ByteReader): CrdtObject {
   const start = reader.place;
   const found = reader.u8();
-  if (found !== format) reader.refuse(`format ${found} of a value is unknown`);
+  if (found !== format) reader.refuse(`unknown value format ${found}`);
   const context = readContext(reader);
   const count = reader.countOf(minEntryBytes);
   if (count === 0) return context.size === 0 ? noObject : { entries: noObject.entries, context };
@@ -189,7 +189,7 @@ export function readObject(reader: ByteReader): CrdtObject {
 function readEntry(reader: ByteReader): Entry {
   const flags = reader.u8();
   const kind = (flags & kindBits) as EntryKind;
-  if (kind < EntryKind.Value || kind > EntryKind.On) reader.refuse(`kind ${kind} of an entry is unknown`);
+  if (kind < EntryKind.Value || kind > EntryKind.On) reader.refuse(`unknown entry kind ${kind}`);
   const actor = reader.long();
   const number = reader.count();
   const field = (flags & Has.Field) === 0 ? '' : reader.latin1();
@@ -199,7 +199,7 @@ function readEntry(reader: ByteReader): Entry {
   const isDeleted = (flags & Has.Deleted) !== 0;
   const isCount = kind === EntryKind.Count;
   const count = isCount ? reader.double() : 0;
-  if (!Number.isSafeInteger(count)) reader.refuse('a count is no whole number');
+  if (!Number.isSafeInteger(count)) reader.refuse('a count is not an integer');
   const edge = isCount ? reader.count() : 0;
   const value = kind === EntryKind.Value || kind === EntryKind.Register ? reader.piece() : emptyBytes;
   return { actor, number, kind, field, member, timeUs, expiresAtMs, isDeleted, value, count, edge };
@@ -217,7 +217,7 @@ export function encodeObject(object: CrdtObject): Buffer {
 export function decodeObject(bytes: Buffer): CrdtObject {
   const reader = new ByteReader(bytes);
   const object = readObject(reader);
-  if (reader.hasMore) reader.refuse('there is more than a value');
+  if (reader.hasMore) reader.refuse('it has trailing bytes');
   return object;
 }
 

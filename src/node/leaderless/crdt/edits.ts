@@ -25,12 +25,12 @@ const isAmount = (text: string): boolean => /^-?\d{1,16}$/.test(text) && Number.
 function withPart(before: FieldEdit | undefined, field: string, { kind, values, ttlMs }: EditPart): FieldEdit {
   const isOfSet = kind === Add || kind === Remove;
   if (before !== undefined && (!isOfSet || before.members === undefined)) {
-    throw badRequest(`the edit changes field ${quoted(field)} twice`);
+    throw badRequest(`an edit cannot change field ${quoted(field)} twice`);
   }
   if (!isOfSet) {
     const [value = emptyBytes] = values;
     if (kind === Increment && !isAmount(value.toString('latin1'))) {
-      throw badRequest('an amount is a whole number within 2^53');
+      throw badRequest('the increment must be an integer between -2^53 and 2^53');
     }
     return { kind, field, value, members: undefined, ttlsMs: ttlMs ? new Map([['', ttlMs]]) : undefined };
   }
@@ -39,7 +39,8 @@ function withPart(before: FieldEdit | undefined, field: string, { kind, values, 
   const isAdded = kind === Add;
   for (const value of values) {
     const member = value.toString('latin1');
-    if (members.get(member) === !isAdded) throw badRequest(`the edit both adds and removes member ${quoted(member)}`);
+    if (members.get(member) === !isAdded)
+      throw badRequest(`an edit cannot both add and remove member ${quoted(member)}`);
     members.set(member, isAdded);
     if (ttlMs) ttlsMs?.set(member, ttlMs);
     else ttlsMs?.delete(member);
@@ -51,14 +52,14 @@ function withPart(before: FieldEdit | undefined, field: string, { kind, values, 
 /** `usualField` is the default for parts that name no field. Throws BAD_REQUEST. */
 export function fieldEdits(parts: readonly EditPart[], merge: MergeKind, usualField: Buffer): readonly FieldEdit[] {
   if (merge !== 'set' && merge !== 'map')
-    throw badRequest(`edit is for sets and maps; this bucket is of kind ${merge}`);
+    throw badRequest(`edit requires a bucket of sets or maps, but the merge setting of this bucket is ${merge}`);
   const usual = usualField.toString('latin1');
   const edits = new Map<string, FieldEdit>();
   for (const part of parts) {
     const field = part.field.length > 0 ? part.field.toString('latin1') : usual;
-    if (merge === 'map' && field === '') throw badRequest('each change of a map needs a field');
+    if (merge === 'map' && field === '') throw badRequest('each change of a map requires a field');
     if (merge === 'set' && part.kind !== Add && part.kind !== Remove) {
-      throw badRequest('the changes of a set are add and remove');
+      throw badRequest('an edit of a set supports only add and remove');
     }
     edits.set(field, withPart(edits.get(field), field, part));
   }

@@ -178,7 +178,7 @@ export class NodeClock {
         stretches.push(first, last);
         before = last;
       }
-      if (stretches.length === 0 || clock.actors.has(actor)) reader.refuse('an actor has no events of its own');
+      if (stretches.length === 0 || clock.actors.has(actor)) reader.refuse('a writer is listed twice or has no events');
       clock.actors.set(actor, stretches);
       if (stretches[0] === 1) clock.bases.set(actor, stretches[1] as number);
     }

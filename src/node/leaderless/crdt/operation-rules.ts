@@ -58,18 +58,18 @@ const bad = (message: string): Refusal => ({ code: 'BAD_REQUEST', message });
 
 /** The refusal of an operation that the merge kind does not support. */
 export const unknownOperation = (merge: MergeKind): Refusal =>
-  bad(`a leaderless bucket of kind ${merge} takes ${usage[merge]}`);
+  bad(`a leaderless bucket with the merge setting ${merge} supports only these writes: ${usage[merge]}`);
 
 /** Returns a refusal if the operation or field is invalid for this merge kind. */
 export function misfit(merge: MergeKind, kind: OperationKind, field: string): Refusal | undefined {
   const meant = meantKinds[kind];
   if (merge !== 'map') {
-    if (field !== '') return bad(`only a leaderless bucket of kind map has fields; this one is of kind ${merge}`);
+    if (field !== '') return bad(`a field requires a bucket of maps, but the merge setting of this bucket is ${merge}`);
     return meant === undefined || meant.includes(entryKinds[merge]) ? undefined : unknownOperation(merge);
   }
   if (field === '') return meant === undefined ? undefined : unknownOperation(merge);
-  if (field.length > maxFieldBytes) return bad(`the name of a field has at most ${maxFieldBytes} bytes`);
-  return isUtf8(Buffer.from(field, 'latin1')) ? undefined : bad('the name of a field is text in UTF-8');
+  if (field.length > maxFieldBytes) return bad(`a field name can have at most ${maxFieldBytes} bytes`);
+  return isUtf8(Buffer.from(field, 'latin1')) ? undefined : bad('a field name must be valid UTF-8');
 }
 
 /** Returns a refusal if the operation does not match the field's current type. A put may replace any type. */

@@ -169,7 +169,11 @@ export class ClockPoll {
     const { errorMs } = time;
     if (this.wasWrong === (errorMs !== 0)) return;
     this.wasWrong = errorMs !== 0;
-    if (this.wasWrong) logger.warn({ errorMs }, 'the wall clock of this node is wrong, and is not used for data');
+    if (this.wasWrong)
+      logger.warn(
+        { errorMs },
+        'the wall clock of this node is wrong, so the node uses the time of the other nodes: correct the clock',
+      );
     else logger.info({}, "the wall clock of this node agrees with the cluster's again");
   }
 }

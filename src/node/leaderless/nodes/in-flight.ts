@@ -21,7 +21,7 @@ export class InFlight<T> {
   /** Returns the item's number. */
   add(what: T): number {
     const at = this.free.pop() ?? this.places.length;
-    assert(at < maxTogether, 'there is a limit to what is under way');
+    assert(at < maxTogether, 'the number of requests in flight is within its limit');
     const number = ++this.given * maxTogether + at;
     this.places[at] = { number, what };
     return number;

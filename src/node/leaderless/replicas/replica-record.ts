@@ -30,7 +30,7 @@ export function encodeReplicaRecord({ isWhole, isDoubted, clock, mentions, arcEn
 
 export function decodeReplicaRecord(bytes: Buffer): ReplicaRecord {
   const reader = new ByteReader(bytes);
-  assert(reader.u8() === format, 'the record of a copy has a known format');
+  assert(reader.u8() === format, 'the record of a replica has a known format');
   const flags = reader.u8();
   const clock = NodeClock.read(reader);
   const hasMentions = (flags & mentionsFlag) !== 0;

@@ -274,7 +274,10 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     const isNew = record === undefined && !journal.has(shardId) && this.parts.isNew(shardId, this.firstEpoch);
     const { entries, isWhole } = journal.begin(shardId, appliedIndex);
     if (!isWhole)
-      logger.warn({ shardId }, 'a leaderless replica lost part of its log or state, and will sync from its peers');
+      logger.warn(
+        { shardId },
+        'a leaderless replica lost part of its log or state, and will sync from its peers: check the disk if this recurs',
+      );
     this.opening.set(shardId, copy);
     for (const { data } of entries) await copy.replay(data, isWhole);
     if (!isWhole) copy.isWhole = false;
@@ -292,7 +295,10 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     const { logger } = this.parts;
     const copy = this.held.get(shardId) ?? this.opening.get(shardId);
     if (copy === undefined) return;
-    logger.warn({ shardId, error: reason }, 'a leaderless value is unreadable; its replica will sync from a peer');
+    logger.warn(
+      { shardId, error: reason },
+      'a leaderless value is unreadable; its replica will sync from a peer: check the disk',
+    );
     copy.doubt();
   }
 

@@ -167,7 +167,7 @@ export class ReplicaState {
 
   private nextDot(key: ObjectKey): readonly number[] {
     this.given++;
-    assert(!this.clock.has(this.actor, this.given), 'an event is given out once');
+    assert(!this.clock.has(this.actor, this.given), 'an event number is assigned only once');
     const events = [this.actor, this.given];
     this.count(key, events);
     return events;

@@ -205,7 +205,7 @@ export class StoredReplica {
   }
 
   private store(key: ObjectKey, object: CrdtObject): void {
-    assert(this.parts.owns(key), 'a replica stores only the keys of its arc');
+    assert(this.parts.owns(key), 'a replica stores only the keys of its ring range');
     const { droppedBuckets } = this.direct;
     if (droppedBuckets.size > 0 && droppedBuckets.has(key.bucketId)) return;
     const isShared = this.parts.shared().has(key.bucketId);
@@ -319,7 +319,7 @@ export class StoredReplica {
    */
   receiveStretch(updateBatch: UpdateBatch, own: readonly ObjectKey[]): Promise<void> {
     // A replica that has left this node cannot be held, and ignores the stretch.
-    assert(this.tasks.isHeld || this.isGone, 'nobody writes to a stretch that is being replaced');
+    assert(this.tasks.isHeld || this.isGone, 'writes are paused while a key range is replaced');
     return this.tasks.alone([...updateBatch.items.map(({ key }) => key), ...own], () => {
       const differing = this.copy.receiveStretch(updateBatch.seen, updateBatch.items, own);
       this.append(entryKinds.stretch, encodeStretch(updateBatch, own));

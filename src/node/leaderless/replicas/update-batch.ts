@@ -81,7 +81,7 @@ function readDots(reader: ByteReader): readonly number[] {
   for (let left = count - 1; left > 0; left--) {
     if (reader.skipIf(sameActor)) number += reader.count();
     else [actor, number] = [reader.long(), reader.count()];
-    if (!Number.isSafeInteger(number)) reader.refuse('a number is too great');
+    if (!Number.isSafeInteger(number)) reader.refuse('a number is too large');
     events.push(actor, number);
   }
   return events;
@@ -89,7 +89,8 @@ function readDots(reader: ByteReader): readonly number[] {
 
 /** The keys and values are views of the input. Throws CORRUPT. */
 export function readUpdateBatch(reader: ByteReader): UpdateBatch {
-  if (reader.u8() !== updateBatchFormat) throw new RingraftError('CORRUPT', 'a parcel of an unknown format');
+  if (reader.u8() !== updateBatchFormat)
+    throw new RingraftError('CORRUPT', 'a batch of leaderless updates has an unknown format');
   const shardId = reader.count() as ShardId;
   const seen = readContext(reader);
   const items: UpdateBatchItem[] = [];

@@ -68,7 +68,10 @@ export class BackupReader {
       return this.gather(bucketId, after, attempt + 1);
     }
     if (outdated >= found.length) {
-      throw new RingraftError('TIMEOUT', `${places.nodeId} and ${outdated} other nodes have not made the same splits`);
+      throw new RingraftError(
+        'TIMEOUT',
+        `a shard split has not finished on all nodes: ${places.nodeId} disagrees with ${outdated} of the others; retry when it has`,
+      );
     }
     const [last] = found.flatMap((page) => page.last ?? []).sort(Buffer.compare);
     const pages = found.map(

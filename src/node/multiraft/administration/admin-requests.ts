@@ -18,12 +18,12 @@ import {
   scanSnapshotSteps,
 } from '../../../protocol/wire/index.js';
 
-const shardId = required('the number of a shard', isShardId);
-const shardIds = optional('a list of numbers of shards', listOf(isShardId));
-const node = required('the name of a node', isText);
+const shardId = required('a shard id', isShardId);
+const shardIds = optional('a list of shard ids', listOf(isShardId));
+const node = required('a node name', isText);
 
-const cut = required('the name of a cut', isText);
-const cuts = optional('a list of names of cuts', listOf(isText));
+const cut = required('the id of a backup checkpoint', isText);
+const cuts = optional('a list of ids of backup checkpoints', listOf(isText));
 const isHeldShard: Check = (value) =>
   isObject(value) &&
   isShardId(value.shardId) &&
@@ -35,7 +35,7 @@ const recoverySteps: readonly unknown[] = ['map', 'replicas', 'freeze', 'commit'
 
 const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>> = {
   status: {
-    shardId: optional('the number of a shard', isShardId),
+    shardId: optional('a shard id', isShardId),
     withVoters: optional('true or false', (value) => typeof value === 'boolean'),
   },
   metrics: {},
@@ -44,73 +44,73 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
   replaceReplica: {
     shardId,
     nodeId: node,
-    newReplicaId: required('the id of a replica', isReplicaId),
+    newReplicaId: required('a replica id', isReplicaId),
     level: optional('a feature level', isPositive),
   },
   hostReplica: {
     shardId,
     term: required('a term', isCount),
-    configurationIndex: required('an index of the log', isCount),
-    members: required('a list of ids of replicas', listOf(isReplicaId)),
+    configurationIndex: required('a log index', isCount),
+    members: required('a list of replica ids', listOf(isReplicaId)),
   },
   rebuildReplica: { shardId },
   digest: {
     shardId,
-    index: required('an index of the log', isPositive),
+    index: required('a log index', isPositive),
     isWhole: optional('true or false', isFlag),
   },
   outvoted: {
     shardId,
-    replicaId: required('the id of a replica', isReplicaId),
-    index: required('an index of the log', isPositive),
+    replicaId: required('a replica id', isReplicaId),
+    index: required('a log index', isPositive),
     mayGo: required('true or false', isFlag),
   },
   comparisons: { order: shardIds, leaderlessOrder: shardIds },
-  leases: { bucket: required('the number of a bucket', isPositive) },
+  leases: { bucket: required('a bucket id', isPositive) },
   versions: {
     shardId,
-    bucket: required('the number of a bucket', isPositive),
+    bucket: required('a bucket id', isPositive),
     ringTag: required('the ring tag of a bucket', (tag) => isPositive(tag) && (tag as number) <= maxBucketsEver),
     after: required('a revision', isCount),
     maxCount: required('a number of versions', isCount),
   },
   inspectSource: {
     from: required('a remote or its servers', isText),
-    bucket: required('the name of a bucket', isText),
+    bucket: required('a bucket name', isText),
   },
-  hold: { cut, forMs: required('milliseconds above 0', isPositive) },
+  hold: { cut, forMs: required('a positive number of milliseconds', isPositive) },
   cut: { cut, shards: required('a list of shards with their terms', listOf(isHeldShard)), over: cuts },
-  copies: { cut, base: optional('the name of a cut', isText) },
+  copies: { cut, base: optional('the id of a backup checkpoint', isText) },
   copyPart: {
     cut,
     shardId,
-    part: required('a part of a copy', isText),
-    after: optional('where the last answer ended', isText),
-    decided: optional('a list of attempts and branches', listOf(isDecided)),
+    part: required('the name of a checkpoint part', isText),
+    after: optional('the position from the previous response', isText),
+    decided: optional('a list of transaction attempts with their branches', listOf(isDecided)),
     since: optional('a revision', isCount),
-    whole: optional('a list of numbers of buckets', listOf(isPositive)),
-    buckets: optional('a list of numbers of buckets', listOf(isPositive)),
+    whole: optional('a list of bucket ids', listOf(isPositive)),
+    buckets: optional('a list of bucket ids', listOf(isPositive)),
   },
   mergedKeys: {
-    bucket: required('the number of a bucket', isPositive),
-    after: optional('where the last answer ended', isText),
+    bucket: required('a bucket id', isPositive),
+    after: optional('the position from the previous response', isText),
   },
   letGo: { cut },
   scanSnapshot: {
     step: required(scanSnapshotSteps.join(', '), (step) => scanSnapshotSteps.some((known) => known === step)),
-    snapshot: required('the id of a snapshot', isText),
-    bucket: required('the number of a bucket', isPositive),
-    mapEpoch: optional('the epoch of a map', isCount),
+    snapshot: required('a snapshot id', isText),
+    bucket: required('a bucket id', isPositive),
+    mapEpoch: optional('a cluster map epoch', isCount),
     shards: optional('a list of shards with their terms', listOf(isHeldShard)),
     atMs: optional('a time', isCount),
-    decided: optional('a list of attempts and branches', listOf(isDecided)),
+    decided: optional('a list of transaction attempts with their branches', listOf(isDecided)),
   },
   recovery: {
     step: required('map, replicas, freeze or commit', (step) => recoverySteps.includes(step)),
-    from: optional('the number of a shard', isCount),
-    attempt: optional('the name of an attempt', isText),
+    from: optional('a shard id', isCount),
+    attempt: optional('the id of a recovery attempt', isText),
     generation: optional('a generation', isCount),
-    incarnation: optional('the number of a life', isCount),
+    incarnation: optional('an incarnation number', isCount),
     map: optional('a cluster map', isObject),
   },
   map: { onlyOldReleases: optional('true or false', isFlag) },

@@ -123,10 +123,13 @@ export class AdminServer {
   private encode(answer: AdminAnswer | ChangesAnswer): readonly Buffer[] {
     const { maxPayloadBytes } = this.parts.bus;
     if ('lines' in answer) return [encodeCopyPiece(answer.piece, answer.lines)];
-    if (!('notLed' in answer)) return encodeAnswer(answer, maxPayloadBytes, 'ask for one shard');
+    if (!('notLed' in answer)) return encodeAnswer(answer, maxPayloadBytes, 'request one shard at a time');
     const bytes = encodeChangesAnswer(answer);
     if (bytes.length <= maxPayloadBytes) return [bytes];
-    const error = new RingraftError('TOO_LARGE', 'a version does not fit into a message of NATS (max_payload)');
+    const error = new RingraftError(
+      'TOO_LARGE',
+      'a version of a key does not fit into a NATS message; raise max_payload on every nats-server',
+    );
     return [Buffer.from(JSON.stringify(errorAnswer(error)))];
   }
 
@@ -169,7 +172,7 @@ export class AdminServer {
         return { member: request.newReplicaId, level: this.parts.directoryLevel.current };
       }
       case 'rebuildReplica':
-        this.parts.replicas.rebuild(request.shardId as ShardId, 'asked for by an administrator');
+        this.parts.replicas.rebuild(request.shardId as ShardId, 'requested by an administrator');
         return { done: true };
       case 'digest': {
         const { shardId, index, isWhole = false } = request;
@@ -238,7 +241,7 @@ export class AdminServer {
     const { highestLevel: level = newestFeatureLevel } = options;
     if (wanted <= level && wanted > directoryLevel.current) {
       await this.mark(wanted).catch((cause: unknown) => {
-        const message = `the data directory cannot be marked for feature level ${wanted}: ${messageOf(cause)}`;
+        const message = `cannot record feature level ${wanted} in the data directory: ${messageOf(cause)}`;
         throw new RingraftError('BUSY', message, { cause });
       });
     }
@@ -263,13 +266,13 @@ export class AdminServer {
   private checkLevel(node: string, speaks = firstFeatureLevel): void {
     const { current } = this.parts.directoryLevel;
     if (speaks >= current) return;
-    const message = `${node} speaks feature level ${speaks}, and the records of this cluster may be of level ${current}`;
+    const message = `${node} supports only feature level ${speaks}, but the data of this cluster may require level ${current}; upgrade ${node}`;
     throw new RingraftError('CONFIG', message);
   }
 
   private group(shard: number): Group {
     const group = this.parts.groups.get(shard as ShardId);
-    if (group === undefined) throw new RingraftError('WRONG_SHARD', `this node holds no replica of shard ${shard}`);
+    if (group === undefined) throw new RingraftError('WRONG_SHARD', `this node has no replica of shard ${shard}`);
     return group;
   }
 
@@ -277,18 +280,33 @@ export class AdminServer {
     const group = this.group(shard);
     const target = group.voterOn(to as NodeId);
     if (target === noReplica)
-      throw new RingraftError('BAD_REQUEST', `node ${to} holds no voting replica of shard ${shard}`);
+      throw new RingraftError(
+        'BAD_REQUEST',
+        `node ${to} has no voting replica of shard ${shard}; choose a node that kvctl shard info ${shard} lists`,
+      );
     const slow = this.parts.slowDisks().find(({ nodeId }) => nodeId === to);
     if (slow !== undefined && group.raft.isLeader) {
-      throw new RingraftError('BUSY', `${to} would hand the shard over again. ${slowDiskWords(to, slow)}`);
+      throw new RingraftError(
+        'BUSY',
+        `cannot transfer leadership to a node with a slow disk. ${slowDiskWords(to, slow)}`,
+      );
     }
     const started = group.raft.transferLeadership(target, this.parts.clock.nowMs());
     this.parts.groups.mark(group);
     if (started === 'notLeader') {
       const leader = group.leaderNode;
-      throw new RingraftError('NOT_LEADER', `node ${leader ?? '(none)'} leads shard ${shard}`, { fields: { leader } });
+      throw new RingraftError(
+        'NOT_LEADER',
+        `this node does not lead shard ${shard}; its leader is ${leader ?? 'unknown'}`,
+        { fields: { leader } },
+      );
     }
-    if (started === 'changeInFlight') throw new RingraftError('BUSY', 'the membership of the shard is changing');
-    if (started === 'notVoter') throw new RingraftError('BAD_REQUEST', `the replica on ${to} does not vote`);
+    if (started === 'changeInFlight')
+      throw new RingraftError('BUSY', 'the membership of the shard is changing; retry shortly');
+    if (started === 'notVoter')
+      throw new RingraftError(
+        'BAD_REQUEST',
+        `the replica on ${to} is not a voting member of the shard, so it cannot lead`,
+      );
   }
 }

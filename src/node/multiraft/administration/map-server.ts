@@ -41,6 +41,6 @@ export class MapServer {
     const map = maps.current;
     const leaders = map.shards.map((shard) => groups.get(shard.id)?.leaderNode ?? null);
     const found: ClusterMapAnswer = { map, leaders, ...(this.parts.hasStrays() && { hasStrays: true }) };
-    return encodeAnswer(found, bus.maxPayloadBytes, 'raise it');
+    return encodeAnswer(found, bus.maxPayloadBytes, 'raise max_payload on every nats-server');
   }
 }

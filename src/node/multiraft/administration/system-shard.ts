@@ -89,7 +89,9 @@ export class SystemShard {
         return;
       }
       if (typeof proposed === 'string') {
-        reject(new RingraftError('BUSY', `the system shard takes no records now: ${proposed}`));
+        reject(
+          new RingraftError('BUSY', `the system shard cannot accept changes right now (${proposed}); retry shortly`),
+        );
         return;
       }
       const settle = (fate: ProposalFate): void => {
@@ -165,4 +167,6 @@ export class SystemShard {
 }
 
 const notLeader = (happened: 'no' | 'unknown'): RingraftError =>
-  new RingraftError('NOT_LEADER', 'this node does not lead the system shard (any more)', { happened });
+  new RingraftError('NOT_LEADER', 'this node is not, or no longer, the leader of the system shard; retry', {
+    happened,
+  });

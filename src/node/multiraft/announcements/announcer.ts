@@ -86,8 +86,7 @@ export class Announcer implements AppliedFollower, RoleFollower {
     const nowMs = clock.nowMs();
     if (nowMs < this.refusedUntilMs) return;
     this.refusedUntilMs = nowMs + refusedMs;
-    const hint =
-      '`kvctl init --secure DIR --refresh` grants nodes the permission, and a reload of nats-server applies it';
+    const hint = 'to grant the nodes this permission, run `kvctl init --secure DIR --refresh` and reload nats-server';
     logger.warn({}, `NATS refuses change announcements on ${this.root}.>: ${hint}`);
   }
 

@@ -78,7 +78,7 @@ export class BackupServer {
   private checkLevel(): void {
     const { current, featureLevel } = this.parts.maps;
     if (supports(featureLevel, 'backups')) return;
-    const message = `backups need feature level ${levelFor('backups')}, and the cluster has ${levelOf(current)}; kvctl cluster status says what it waits for`;
+    const message = `backups require feature level ${levelFor('backups')}, but the cluster has ${levelOf(current)}; kvctl cluster status shows which nodes to upgrade`;
     throw new RingraftError('CONFIG', message);
   }
 
@@ -101,7 +101,10 @@ export class BackupServer {
     const question = { part: partNamed(part), after, decided, since, whole, buckets };
     const piece = await store.copies.read(cut, shardId as ShardId, question, this.usualBytes);
     if (piece === undefined) {
-      throw new RingraftError('NOT_FOUND', `this node has no copy of shard ${shardId} for the backup, or no more`);
+      throw new RingraftError(
+        'NOT_FOUND',
+        `the checkpoint of shard ${shardId} for this backup is not, or no longer, on this node; start the backup again`,
+      );
     }
     const { records, next } = piece;
     return this.pieceOf(piece.lines, { records, ...(next === undefined ? {} : { next }) });
@@ -132,7 +135,7 @@ export class BackupServer {
     // A single long record may not fit, because binary data grows by a third as base64 in JSON.
     const packed = gzipSync(lines);
     if (packed.length <= maxBytes) return { piece: { ...head, isPacked: true }, lines: packed };
-    const message = `what a backup has of some keys takes ${packed.length} bytes, a message of this NATS server at most ${bus.maxPayloadBytes}: it ${responseNeedsWords(packed.length + bus.maxPayloadBytes - maxBytes)}`;
+    const message = `a chunk of the backup has ${packed.length} bytes, but a NATS message can have at most ${bus.maxPayloadBytes}: it ${responseNeedsWords(packed.length + bus.maxPayloadBytes - maxBytes)}`;
     throw new RingraftError('TOO_LARGE', message);
   }
 }
@@ -140,5 +143,8 @@ export class BackupServer {
 function partNamed(name: string): CheckpointPart {
   const part = copyParts.find((each) => each === name);
   if (part !== undefined) return part;
-  throw new RingraftError('BAD_REQUEST', `a copy has ${copyParts.join(', ')}, and no ${JSON.stringify(name)}`);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `unknown checkpoint part ${JSON.stringify(name)}; it must be one of ${copyParts.join(', ')}`,
+  );
 }

@@ -24,7 +24,7 @@ export async function mergedLines(
   maxBytes: number,
 ): Promise<MergedLines> {
   if (leaderless === undefined || bucket === undefined || !isLeaderless(bucket)) {
-    throw new RingraftError('NOT_FOUND', 'this node knows no such leaderless bucket');
+    throw new RingraftError('NOT_FOUND', 'leaderless bucket not found on this node');
   }
   const { keys, last, silent } = await leaderless.gathered.gather(bucket.id, Buffer.from(after, 'base64'));
   const lines: string[] = [];

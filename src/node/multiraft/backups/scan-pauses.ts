@@ -59,13 +59,16 @@ export class ScanPauses {
     if (this.creditMs >= minPauseMs) return;
     this.refused++;
     const share = `${100 * pausedShare} % of the time`;
-    throw new RingraftError('BUSY', `snapshots are taken too often: they may pause a node's writes for ${share}`);
+    throw new RingraftError(
+      'BUSY',
+      `too many read snapshots: they may pause a node's writes for at most ${share}; retry later`,
+    );
   }
 
   /** Throws BUSY. The groups must lead. */
   begin(groups: readonly Group[]): Pause {
     this.admit();
-    if (groups.some(isHeldForBackup)) throw new RingraftError('BUSY', 'a backup begins at this very moment');
+    if (groups.some(isHeldForBackup)) throw new RingraftError('BUSY', 'a backup is starting; retry shortly');
     for (const group of groups) if (!group.isHeld) group.hold = { cut: scansCut, term: group.raft.currentTerm };
     const holds = groups.map(({ hold }) => hold);
     const pause: Pause = {

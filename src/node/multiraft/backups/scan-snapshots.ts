@@ -77,7 +77,7 @@ type Part = {
 type Step<Name> = Extract<ScanSnapshotRequest, { readonly step: Name }>;
 
 const interrupted = (): RingraftError =>
-  new RingraftError('BUSY', 'the writes of the shards could not be paused for long enough');
+  new RingraftError('BUSY', 'could not pause the writes of all shards long enough to take a read snapshot; retry');
 
 export class ScanSnapshots {
   private readonly byRandom = new Map<string, Part>();
@@ -117,8 +117,11 @@ export class ScanSnapshots {
     const part = this.partOf(id, bucketId);
     if (part?.open?.id !== id) {
       const limits = `it was idle for ${maxSnapshotIdleMs / 1000} s or is ${maxSnapshotAgeMs / 60_000} minutes old`;
-      const why = `it was released, ${limits}, the node has restarted or its disk is full, or it is of another bucket`;
-      throw new RingraftError('SNAPSHOT_LOST', `node ${this.parts.options.nodeId} does not have the snapshot: ${why}`);
+      const why = `it was released, ${limits}, the node has restarted or its disk is full, or it belongs to another bucket`;
+      throw new RingraftError(
+        'SNAPSHOT_LOST',
+        `node ${this.parts.options.nodeId} does not have the read snapshot: ${why}; start the scan again`,
+      );
     }
     part.usedMs = this.parts.clock.nowMs();
     return part.open;
@@ -163,7 +166,10 @@ export class ScanSnapshots {
     const { maps, groups, store, clock } = this.parts;
     const bucketId = bucket as BucketId;
     if (!this.isStarted || !supports(maps.featureLevel, 'snapshotScans')) {
-      throw new RingraftError('BUSY', `this node does not serve feature level ${levelFor('snapshotScans')} now`);
+      throw new RingraftError(
+        'BUSY',
+        `this node cannot take read snapshots yet: it is still starting, or the cluster is below feature level ${levelFor('snapshotScans')}`,
+      );
     }
     if (maps.bucket(bucketId) === undefined) {
       const { code, message } = maps.refusalOf(bucketId, mapEpoch);
@@ -203,13 +209,20 @@ export class ScanSnapshots {
       throw new RingraftError(code, message);
     };
     if (diskSpace?.isFull === true)
-      refuse('DISK_FULL', `the disk of node ${options.nodeId} is too full for a snapshot`);
+      refuse(
+        'DISK_FULL',
+        `the disk of node ${options.nodeId} is too full for a read snapshot; free disk space, or scan without a snapshot`,
+      );
     const limit = (isRival: (part: Part) => boolean, max: number, owner: string): void => {
       const rivals = [...this.byRandom.values()].filter(isRival);
       if (rivals.length < max) return;
       const finished = rivals.find(({ isFinished }) => isFinished);
       if (finished !== undefined) this.release(finished);
-      else refuse('BUSY', `${owner} has ${max} open snapshots, which is the limit; one of their scans must end first`);
+      else
+        refuse(
+          'BUSY',
+          `${owner} has reached the limit of ${max} open read snapshots; retry when one of their scans has ended`,
+        );
     };
     limit((part) => part.bucketId === bucketId, maxSnapshotsOfBucket, 'the bucket');
     limit(() => true, maxSnapshots, `node ${options.nodeId}`);
@@ -223,7 +236,7 @@ export class ScanSnapshots {
     const led = shards.map(({ shardId, term }) => {
       const group = this.parts.groups.get(shardId as ShardId);
       if (group !== undefined && this.isInOffice({ group, term })) return { group, term };
-      throw new RingraftError('BUSY', `the leader of shard ${shardId} has changed`);
+      throw new RingraftError('BUSY', `the leader of shard ${shardId} has changed; retry`);
     });
     const held = this.pauses.begin(led.map(({ group }) => group));
     return { led, pause: held, captured: this.capture(part, led, held) };

@@ -75,7 +75,7 @@ export class WriteBarrier {
   hold(cut: string, forMs: number): readonly HeldShard[] {
     const led = [...this.parts.groups].filter((group) => this.leads(group));
     if (led.some((group) => isHeldForBackup(group) && group.hold?.cut !== cut)) {
-      throw new RingraftError('BUSY', 'another backup begins at this very moment');
+      throw new RingraftError('BUSY', 'another backup is starting; retry shortly');
     }
     for (const group of led) group.hold = { cut, term: group.raft.currentTerm };
     this.counters.shardsHeld += led.length;

@@ -130,7 +130,7 @@ export class ChangeServer {
 
   constructor(private readonly parts: ChangeServerParts) {
     this.quiet = new QuietShards(parts.store);
-    this.removalReads = new WorkQueue(parts.clock, 'reads of removals', { ...defaultWorkLimits, maxRunning: 4 });
+    this.removalReads = new WorkQueue(parts.clock, 'reads of deleted keys', { ...defaultWorkLimits, maxRunning: 4 });
     this.versions = new VersionServer({
       ...parts,
       ledGroup: (shardId) => this.ledGroup(shardId),
@@ -157,7 +157,10 @@ export class ChangeServer {
       // This throws for an invalid filter.
       filterIn(request);
     } catch {
-      this.parts.logger.warn({}, 'dropped a malformed request for changes');
+      this.parts.logger.warn(
+        {},
+        'dropped a malformed request for changes: if this recurs, check what else publishes on the subjects of the cluster',
+      );
       return;
     }
     const { bus, clock, options } = this.parts;
@@ -448,7 +451,10 @@ export class ChangeServer {
       done({ shards: [fitting(head, wanted, wireRemoval, this.capacityFor(request))], notLed: [], leaders: [] });
     } catch (error) {
       // If the state is unreadable here, another replica will lead soon.
-      this.parts.logger.warn({ shardId, error: String(error) }, 'could not read which keys were removed');
+      this.parts.logger.warn(
+        { shardId, error: String(error) },
+        'could not read the deleted keys for a watch, which will retry: check the disk if this recurs',
+      );
       done({ shards: [], notLed: [shardId], leaders: [''] });
     }
   }

@@ -156,7 +156,10 @@ export class VersionServer {
     }
     const [{ installations }, start] = [group, this.startOf(asked)];
     const found = await store.versions.read(shardId, read).catch((error: unknown) => {
-      logger.warn({ shardId, error: String(error) }, 'could not read the versions of an ordered bucket');
+      logger.warn(
+        { shardId, error: String(error) },
+        'could not read the versions of an ordered bucket: check the disk if this recurs',
+      );
     });
     if (found && this.groupOf(asked) === group && group.installations === installations)
       this.respond(asked, { ...start, ...found, isDiverged: false });

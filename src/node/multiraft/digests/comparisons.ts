@@ -113,7 +113,10 @@ export class Comparisons {
       this.counters.shardsCompared++;
       if (difference === undefined) return;
       this.counters.differencesFound++;
-      this.parts.logger.error({ shardId: group.shardId, index, ...difference }, 'the replicas of a shard differ');
+      this.parts.logger.error(
+        { shardId: group.shardId, index, ...difference },
+        'the replicas of a shard differ: one that differs from the majority is replaced (docs/operations.md#replicas-that-differ)',
+      );
     };
     const parts = {
       ...this.parts,
@@ -166,7 +169,7 @@ export class Comparisons {
   tell(order: readonly ShardId[]): ShardComparisons {
     const { clock, maps } = this.parts;
     if (order.length > 0 && !supports(maps.featureLevel, 'digests')) {
-      const message = `replicas are compared from feature level ${levelFor('digests')} on; this cluster has ${levelOf(maps.current)}`;
+      const message = `comparing replicas requires feature level ${levelFor('digests')}, but the cluster has ${levelOf(maps.current)}; upgrade all nodes`;
       throw new RingraftError('CONFIG', message);
     }
     const nowMs = clock.nowMs();

@@ -99,7 +99,7 @@ export class DeleteReserve {
     const freeBytes = await this.measure();
     if (freeBytes >= bytes + sharedBytes) return 0;
     if (!this.canLend(bytes)) {
-      const message = `${bytes + slackBytes} bytes are needed, and ${freeBytes + this.heldBytes} are free or reserved`;
+      const message = `not enough disk space: ${bytes + slackBytes} bytes are needed, and ${freeBytes + this.heldBytes} are free or reserved`;
       throw Object.assign(new Error(message), { code: 'ENOSPC' });
     }
     const releasedBytes = Math.min(this.heldBytes, bytes + slackBytes);

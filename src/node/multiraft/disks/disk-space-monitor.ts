@@ -192,7 +192,10 @@ export class DiskSpaceMonitor {
       if (heldBytes > 0 && this.freeBytes < minFreeBytes) {
         await ballast.giveBack();
         this.freeBytes += heldBytes;
-        logger.warn({ bytes: heldBytes }, 'free space is low: released the ballast file of the reserve');
+        logger.warn(
+          { bytes: heldBytes },
+          'the disk is nearly full, so the node has started to use its reserve: free disk space',
+        );
       } else if (
         this.isStarted &&
         heldBytes === 0 &&
@@ -208,7 +211,10 @@ export class DiskSpaceMonitor {
   }
 
   private warnOfFile(error: unknown): void {
-    this.parts.logger.warn({ error: messageOf(error) }, 'could not resize a file of the disk reserve');
+    this.parts.logger.warn(
+      { error: messageOf(error) },
+      'could not resize a file of the disk reserve: check the free space and the permissions of the data directory',
+    );
   }
 
   /**

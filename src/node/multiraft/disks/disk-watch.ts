@@ -43,7 +43,7 @@ export class DiskWatch {
     this.stalls++;
     logger.error(
       { waitingMs: Math.round(nowMs - writingSinceMs) },
-      'the disk is unresponsive: transferring leaderships',
+      'the disk is unresponsive: transferring leaderships to other nodes; check the disk',
     );
     this.handOver([...this.parts.groups], nowMs);
   }

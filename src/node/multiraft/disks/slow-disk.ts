@@ -121,7 +121,7 @@ export class SlowDisk {
     const times = { writeMs: Math.ceil(usualMs), othersWriteMs: othersMs };
     this.parts.logger.warn(
       times,
-      'the disk is much slower than those of the other nodes: transferring leaderships to them',
+      'the disk is much slower than those of the other nodes: transferring leaderships to them; check the disk',
     );
   }
 

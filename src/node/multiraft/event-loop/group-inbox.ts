@@ -170,6 +170,7 @@ export class GroupInbox implements PeersEvents {
   private onConnectionChange(lane: string, connected: boolean): void {
     if (!connected) this.counters.connectionsLost++;
     const { logger, groups } = this.parts;
+    // "lost NATS" must stay: the fault tools count it in the log.
     logger[connected ? 'info' : 'warn']({ lane }, connected ? 'connected to NATS' : 'lost NATS');
     if (!connected) for (const group of groups) group.spans.onConnectionLost();
     if (lane === 'raft' && !connected) for (const group of groups) group.raft.voidLease();

@@ -357,7 +357,10 @@ export class RaftPeers {
       envelope = decodeEnvelope(message.payload);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.logger.warn({ subject: message.subject, error: error.message }, 'dropped a malformed envelope');
+      this.logger.warn(
+        { subject: message.subject, error: error.message },
+        'dropped a malformed Raft message: if this recurs, check the network and what else publishes on the subjects of the cluster',
+      );
       return;
     }
     this.envelopesReceived++;

@@ -245,7 +245,7 @@ export class TurnLoop {
   private noteApplied(group: Group, applied: readonly AppliedEntry[]): void {
     if (this.parts.groups.hasEnded || group.isRemoved) return;
     const last = applied[applied.length - 1];
-    assert(last !== undefined, 'apply answers for every entry');
+    assert(last !== undefined, 'apply returns a result for every entry');
     group.raft.applied(last.entry.index);
     const { appliedFollowers } = this.parts.subscribers;
     for (let at = 0; at < appliedFollowers.length; at++) appliedFollowers[at]?.onApplied(group, applied);

@@ -227,7 +227,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
       this.end(group, led, pending, lease ?? this.formerLease(leases, pending.operation, wanted));
     } else if (lease === undefined) {
       const isShown = kind === OperationKind.ShowLease;
-      const over = errorResult(requestId, 'LEASE_OVER', 'there is no such lease: it is over, or was never granted');
+      const over = errorResult(requestId, 'LEASE_OVER', 'the lease has ended or was never granted; grant a new one');
       answers.answer(pending, isShown ? okResult(requestId, 0, false) : over);
     } else if (kind === OperationKind.ShowLease) {
       this.show(led, pending, lease);
@@ -236,7 +236,10 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
       // before it takes the lock, so refusing the renewal stops it.
       answers.answer(pending, locksHeldResult(requestId));
     } else if (led.isEnding(lease)) {
-      answers.answer(pending, errorResult(requestId, 'BUSY', 'the lease is about to end'));
+      answers.answer(
+        pending,
+        errorResult(requestId, 'BUSY', 'the lease is expiring or being revoked; retry to learn whether it has ended'),
+      );
     } else {
       led.renew(lease, this.now());
       this.counters.leasesRenewed++;

@@ -11,7 +11,8 @@ import {
   historyOf,
 } from '../../../protocol/wire/index.js';
 
-export const otherHistoryWords = "the request's cluster map is not known to be of this node's history: fetch the map";
+export const otherHistoryWords =
+  "the client's cluster map may be from before a restore or recovery; the client must fetch the map again";
 
 export class HistoryCheck {
   private map: ClusterMap | undefined;

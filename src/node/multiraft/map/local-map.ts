@@ -87,6 +87,7 @@ export class LocalMap {
   /** The shard's range on the ring. Throws WRONG_SHARD if there is no such shard. */
   arcOf(id: ShardId): Arc {
     const arc = this.places.arcs.get(id);
+    // The end of this text must stay: released versions of kvctl match it.
     if (arc === undefined)
       throw new RingraftError('WRONG_SHARD', `the map of cluster ${this.map.cluster} has no shard ${id}`);
     return arc;
@@ -150,7 +151,7 @@ export class LocalMap {
   refusalOf(id: BucketId, epoch: number): { readonly code: 'BUSY' | 'NOT_FOUND'; readonly message: string } {
     const isKnown = this.buckets.has(id) || this.removed.has(id);
     if (epoch > this.map.epoch && !isKnown) {
-      const message = `this node has map ${this.map.epoch} and will hear of map ${epoch}, which may have bucket ${id}`;
+      const message = `this node does not know bucket ${id} yet: its cluster map has epoch ${this.map.epoch}, and the client's has ${epoch}; retry shortly`;
       return { code: 'BUSY', message };
     }
     const name = this.buckets.get(id)?.name;
@@ -167,13 +168,11 @@ export class LocalMap {
     // A map from another forced recovery than the current map's is ignored. A node adopts it only by restarting.
     if (map.epoch <= this.map.epoch || map.recovery?.atMs !== this.map.recovery?.atMs) return false;
     const places = placesOf(map);
-    const isSame =
-      map.cluster === this.map.cluster &&
-      placingOf(placesOf({ ...map, shards: shardsAtCount(map, this.map.shards.length) })) === placingOf(this.places) &&
-      this.keepsBuckets(map) &&
-      JSON.stringify(timesOf(map)) === JSON.stringify(timesOf(this.map));
-    if (!isSame) {
-      const message = `cluster ${map.cluster} was begun with ${formOf(map)}; this node has ${formOf(this.map)}`;
+    const conflict = this.conflictWith(map);
+    if (conflict !== undefined) {
+      const advice =
+        "Check the node's cluster name and data directory, and use the settings of the cluster's bootstrap.";
+      const message = `this node does not match cluster ${map.cluster}: ${conflict}. ${advice}`;
       throw new RingraftError('CONFIG', message);
     }
     const known = this.map.buckets;
@@ -186,6 +185,20 @@ export class LocalMap {
       this.removed = removedBucketsOf(map);
     }
     return true;
+  }
+
+  /** Describes the first difference that shows that `map` is not a later map of this node's cluster. */
+  private conflictWith(map: ClusterMap): string | undefined {
+    const own = this.map;
+    if (map.cluster !== own.cluster) return `the node belongs to cluster ${own.cluster}`;
+    if (placingOf(placesOf({ ...map, shards: shardsAtCount(map, own.shards.length) })) !== placingOf(this.places)) {
+      return map.shards.length === own.shards.length
+        ? 'its shards own other ranges of the ring'
+        : `the number of shards is ${own.shards.length} on the node and ${map.shards.length} in the cluster`;
+    }
+    if (!this.keepsBuckets(map)) return 'the node knows buckets, or removals of buckets, that the cluster does not';
+    const timing = raftTimings.find((name) => map.raft[name] !== own.raft[name]);
+    return timing && `raft.${timing} is ${own.raft[timing]} on the node and ${map.raft[timing]} in the cluster`;
   }
 
   private keepsBuckets(map: ClusterMap): boolean {
@@ -226,16 +239,7 @@ function placesOf(map: ClusterMap): Places {
 
 const placingOf = ({ starts, ids }: Places): string => JSON.stringify([starts, ids]);
 
-const timesOf = ({ raft }: ClusterMap): readonly number[] => [
-  raft.electionTimeoutMs,
-  raft.heartbeatIntervalMs,
-  raft.voteHoldMs,
-  raft.leaseMs,
-];
-
-const formOf = (map: ClusterMap): string =>
-  `${map.shards.length} shards, the buckets ${map.buckets.map(({ name }) => name).join(', ')} and ` +
-  `raft times of ${timesOf(map).join(', ')} ms`;
+const raftTimings = ['electionTimeoutMs', 'heartbeatIntervalMs', 'voteHoldMs', 'leaseMs'] as const;
 
 const bucketsById = (map: ClusterMap): ReadonlyMap<BucketId, MapBucket> =>
   new Map(map.buckets.map((bucket) => [bucket.id, bucket]));

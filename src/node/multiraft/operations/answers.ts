@@ -21,7 +21,7 @@ import type { ResultOutbox } from './result-outbox.js';
 import { errorResult } from './results.js';
 
 const stuckMessage =
-  'the shard cannot go on: a write needs a value that cannot be read on this node, and no other has it';
+  'the shard is blocked: a write needs a value that is corrupt on this node, and no other replica can take over; start the other nodes, or repair this one';
 
 /**
  * The assumed response size of a write that returns values, until one has been answered.

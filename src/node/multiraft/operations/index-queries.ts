@@ -28,13 +28,14 @@ export class IndexQueries {
   asked({ bucketId, mapEpoch, query }: ScanRequest): ResolvedIndexQuery | undefined {
     if (query == null) return undefined;
     if ((query.entries?.length ?? 0) > maxQueriedEntries)
-      throw new RingraftError('BAD_REQUEST', `a query names at most ${maxQueriedEntries} entries`);
+      throw new RingraftError('BAD_REQUEST', `an index query can name at most ${maxQueriedEntries} entries`);
     const { maps } = this.parts;
     const bucket = maps.bucket(bucketId);
     const index = wantedIndexes(bucket === undefined ? [] : [bucket]).find(({ id }) => id === query.indexId);
     if (index !== undefined) return { index, query };
-    if (mapEpoch > maps.current.epoch) throw new RingraftError('BUSY', 'this node has not heard of the index yet');
-    throw new RingraftError('NOT_FOUND', `an index of bucket ${bucket?.name} was dropped`);
+    if (mapEpoch > maps.current.epoch)
+      throw new RingraftError('BUSY', 'this node does not know the index yet; retry shortly');
+    throw new RingraftError('NOT_FOUND', `the queried index of bucket ${bucket?.name} was dropped`);
   }
 
   hasAll(shards: Iterable<Pick<Group, 'shardId'>>, { index }: ResolvedIndexQuery): boolean {
@@ -58,7 +59,7 @@ export class IndexQueries {
     const percent = Math.floor((100 * parts.reduce((sum, part) => sum + part, 0)) / Math.max(1, parts.length));
     const bucket = maps.bucket(index.bucketId);
     const name = bucket?.indexes?.find(({ id }) => id === index.id)?.name;
-    return `index ${name} of bucket ${bucket?.name} is being built: ${percent} % on this node`;
+    return `index ${name} of bucket ${bucket?.name} is being built: ${percent} % on this node; retry later`;
   }
 
   /** The query's parameters beyond those common to all scans. */

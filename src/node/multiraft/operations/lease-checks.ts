@@ -22,21 +22,22 @@ export function faultOfLease(operation: Operation): string | undefined {
   if (lease !== undefined)
     return kind === OperationKind.Put || kind === OperationKind.Restore
       ? faultOfReference(key, lease)
-      : 'a put alone takes a lease';
-  if (!hasTag(key)) return 'the name of a lease has a {tag}, which the keys that hang on it share';
+      : 'only a put can attach a key to a lease';
+  if (!hasTag(key))
+    return 'a lease name must contain a hash tag in braces, such as {jobs}/worker; keys attached to it need the same tag';
   if (kind !== OperationKind.GrantLease) {
     const isFit = condition === ConditionKind.None || condition === ConditionKind.Revision;
-    return isFit ? undefined : 'a lease has no value: its revision alone can be a condition';
+    return isFit ? undefined : 'the only condition that a lease supports is its revision';
   }
   if (condition !== ConditionKind.None)
-    return 'a lease is granted only where there is none of its name: that is no condition';
+    return 'a grant cannot have a condition: it always requires that the lease does not exist yet';
   if (ttlMs >= minLeaseTtlMs && ttlMs <= maxLeaseTtlMs) return undefined;
-  return `a lease has a time to live of ${minLeaseTtlMs} ms to ${maxLeaseTtlMs} ms`;
+  return `the TTL of a lease must be from ${minLeaseTtlMs / 1000} s to ${maxLeaseTtlMs / 3_600_000} h, not ${ttlMs} ms`;
 }
 
 function faultOfReference(key: Buffer, lease: Buffer): string | undefined {
-  if (!isLeaseReference(lease)) return 'the lease has no name';
+  if (!isLeaseReference(lease)) return 'the lease name is empty';
   const { name } = decodeLease(lease);
   if (hasTag(name) && placementBytes(name).equals(placementBytes(key))) return undefined;
-  return 'a key that hangs on a lease shares the {tag} of its name: else they may be in different shards, and would not end together';
+  return 'a key must have the same hash tag as its lease, such as key {jobs}/address and lease {jobs}/worker';
 }

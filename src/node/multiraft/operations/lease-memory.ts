@@ -37,7 +37,7 @@ export class LeaseMemory {
     const leases = store.leasesOf(shardId);
     if ((isGrant ? leases.find(bucketId, key) : leases.holding(bucketId, key)) !== undefined) return undefined;
     this.counters.leasesRefused++;
-    return `leases and leased keys fill the ${maxLeaseBytes} bytes that this node's memory bound leaves for them`;
+    return `leases and their keys have used up their ${maxLeaseBytes} bytes of this node's memory limit; revoke leases, or raise the limit`;
   }
 
   private count(): number {

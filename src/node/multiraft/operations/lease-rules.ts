@@ -46,10 +46,10 @@ export class LeaseRules {
     const isInTheWay = (orphan: Lease): boolean => line === undefined || lineOf(orphan.name) === line;
     for (const id of replaces) {
       if (!this.store.droppedBuckets(shardId).has(id))
-        return errorResult(requestId, 'BUSY', `nothing was written: bucket ${name} was replaced a moment ago`);
+        return errorResult(requestId, 'BUSY', `nothing was written: bucket ${name} was just replaced; retry shortly`);
       for (const orphan of this.store.leasesOf(shardId).orphansBeside(id, key)) {
         if (!isInTheWay(orphan)) continue;
-        const message = `${heldLeaseWords} ${userKeyOf(orphan.name)} was held, which has to end or be revoked first`;
+        const message = `${heldLeaseWords} ${userKeyOf(orphan.name)} was held; wait until that lease ends, or revoke it`;
         return { ...errorResult(requestId, 'BUSY', message), reason: RefusalReason.LeaseHeld };
       }
     }

@@ -102,7 +102,10 @@ export class OperationServer {
       batch = decodeOperationBatch(payload);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.parts.logger.warn({ error: error.message }, 'dropped a malformed batch of operations');
+      this.parts.logger.warn(
+        { error: error.message },
+        'dropped a malformed batch of operations: if this recurs, check what else publishes on the subjects of the cluster',
+      );
       return;
     }
     this.take(batch, replyTo);
@@ -189,7 +192,14 @@ export class OperationServer {
     }
     const group = groups.get(maps.shardAt(ringHash(operation.key)));
     if (group === undefined) {
-      answers.refuse(replyTo, errorResult(operation.requestId, 'WRONG_SHARD', 'this node holds no replica of the key'));
+      answers.refuse(
+        replyTo,
+        errorResult(
+          operation.requestId,
+          'WRONG_SHARD',
+          'this node has no replica of the key; retry with the current cluster map',
+        ),
+      );
       return;
     }
     const { level } = operation;

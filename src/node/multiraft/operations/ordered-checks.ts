@@ -27,7 +27,7 @@ const maxRevision = 2 ** 47;
 /** Why the stored key, or the start of a scan, cannot be in the bucket. */
 export function faultOfPrefix(bucket: MapBucket, key: Buffer): string | undefined {
   if (fitsBucket(bucket, key)) return undefined;
-  if (bucket.ringTag === undefined) return 'a key does not begin with the bytes 7b ff fe fd fc, which are reserved';
+  if (bucket.ringTag === undefined) return 'a key cannot begin with the bytes 7b ff fe fd fc, which are reserved';
   return `bucket ${bucket.name} is ordered, which a direct client of release 0.2 or earlier does not support: update it, or use the NATS API`;
 }
 
@@ -57,11 +57,13 @@ function faultOfVersions({
   value,
   expectedRevision,
 }: Pick<Operation, 'kind' | 'value' | 'expectedRevision'>): string | undefined {
-  if (expectedRevision >= maxRevision) return 'a revision is below 2^47';
+  if (expectedRevision >= maxRevision) return 'a revision must be below 2^47';
   if (kind === OperationKind.Restore && value.length === 0) return undefined;
   const skipped = kind === OperationKind.Replay ? skipIn(value) : undefined;
   if (skipped !== undefined)
-    return skipped > expectedRevision && skipped < maxRevision ? undefined : 'a replay skips ahead, to below 2^47';
+    return skipped > expectedRevision && skipped < maxRevision
+      ? undefined
+      : 'invalid copy of versions: a skip must lead to a higher revision below 2^47';
   let versions: readonly Version[] = [];
   try {
     if (value.length > 6) ({ versions } = decodeRestored(value));
@@ -72,7 +74,9 @@ function faultOfVersions({
   if (versions.length === 0 || !isDescending || !versions.every(isWellFormed))
     return 'the versions of the key are malformed';
   const isNext = versions.length === 1 && (versions[0] as Version).revision > expectedRevision;
-  return kind === OperationKind.Restore || isNext ? undefined : 'a replay has one version, above the expected revision';
+  return kind === OperationKind.Restore || isNext
+    ? undefined
+    : 'invalid copy of versions: it must have one version, above the expected revision';
 }
 
 export function faultOfOrder(operation: Operation, bucket: MapBucket): string | undefined {
@@ -80,16 +84,19 @@ export function faultOfOrder(operation: Operation, bucket: MapBucket): string | 
   if (bucket.ringTag === undefined) {
     const needsOrder =
       kind === OperationKind.Trim || kind === OperationKind.Replay || condition === ConditionKind.LastRevision;
-    return needsOrder ? `bucket ${bucket.name} is not ordered` : faultOfPrefix(bucket, key);
+    return needsOrder
+      ? `this operation requires an ordered bucket, and ${bucket.name} is not ordered`
+      : faultOfPrefix(bucket, key);
   }
   const fault = faultOfKey(bucket, key);
   if (fault !== undefined) return fault;
   if (kind === OperationKind.Replay && bucket.indexes?.some(isKeptUnique) === true)
-    return `bucket ${bucket.name} has a unique index, against which copied versions cannot be checked`;
+    return `bucket ${bucket.name} has a unique index, so versions cannot be copied into it; drop the index, and create it again afterwards`;
   if (kind === OperationKind.Replay || kind === OperationKind.Restore) return faultOfVersions(operation);
-  if (kind === OperationKind.Trim && value.length > 1) return 'the maximum count of a trim is one byte';
+  if (kind === OperationKind.Trim && value.length > 1)
+    return 'invalid request to trim history: the number of versions must fit into one byte';
   const isMarkWrong = kind === OperationKind.Delete && (value.length > 1 || (value[0] ?? 0) > Mark.Hidden);
-  return isMarkWrong ? 'unknown kind of marker' : undefined;
+  return isMarkWrong ? 'invalid delete: unknown kind of marker' : undefined;
 }
 
 /** Checks a step with operations of `copy-steps.ts`. `bucketOf` finds every bucket of the step. */
@@ -102,26 +109,30 @@ export function faultOfCopy(step: TransactionStep, bucketOf: (id: BucketId) => M
     last?.kind !== OperationKind.Restore ||
     last.value.length !== copiedRangeBytes
   )
-    return 'versions are copied in one shard, without an alternative, and with their range last';
+    return 'invalid mirror transaction: it must be in one shard, have no else branch, and end with its range of revisions';
   const bucket = bucketOf(last.bucketId);
-  if (bucket.mirror === undefined || bucket.ringTag === undefined) return `bucket ${bucket.name} is no ordered mirror`;
+  if (bucket.mirror === undefined || bucket.ringTag === undefined)
+    return `bucket ${bucket.name} is not an ordered mirror`;
   const { after, upTo, isLast } = decodeCopiedRange(last.value);
   let expectedRevision = after;
   for (const operation of thenDo.slice(0, -1)) {
     const { kind, value, bucketId } = operation;
     if (isCopying(operation) !== (bucketId === bucket.id))
-      return 'a step that copies versions writes their bucket in no other way';
+      return 'invalid mirror transaction: it must copy versions into one bucket, and cannot write to that bucket otherwise';
     if (!isCopying(operation)) continue;
-    if (isLast || kind === OperationKind.Restore) return 'a step has one range, and the last range has no versions';
+    if (isLast || kind === OperationKind.Restore)
+      return 'invalid mirror transaction: it must have exactly one range of revisions, which carries no versions';
     if (kind === OperationKind.Trim) {
-      if (value.length !== revisionBytes) return 'a trim has a revision';
+      if (value.length !== revisionBytes) return 'invalid mirror transaction: trimming history requires a revision';
       continue;
     }
-    if (skipIn(value) !== undefined) return 'a step skips revisions only with its range';
+    if (skipIn(value) !== undefined) return 'invalid mirror transaction: only its range can skip revisions';
     const fault = faultOfVersions({ kind, value, expectedRevision });
     if (fault !== undefined) return fault;
-    if (operation.maxVersions > maxVersions) return `a key has at most ${maxVersions} versions`;
+    if (operation.maxVersions > maxVersions) return `a key can have at most ${maxVersions} versions`;
     expectedRevision = (decodeRestored(value).versions[0] as Version).revision;
   }
-  return expectedRevision <= upTo && upTo < maxRevision ? undefined : 'a range has its versions, and ends below 2^47';
+  return expectedRevision <= upTo && upTo < maxRevision
+    ? undefined
+    : 'invalid mirror transaction: its range must include all its versions, and end below 2^47';
 }

@@ -7,7 +7,7 @@ import { ConditionKind, type MapBucket, type Operation, OperationKind } from '..
 import { commandKindOf } from '../groups/command-builder.js';
 
 export const bucketLimitWords = ({ name, maxValueBytes }: MapBucket): string =>
-  `a value in bucket ${name} has at most ${maxValueBytes} bytes`;
+  `a value in bucket ${name} can have at most ${maxValueBytes} bytes`;
 
 export const exceedsBucketLimit = ({ value }: Pick<Operation, 'value'>, { maxValueBytes }: MapBucket): boolean =>
   maxValueBytes > 0 && value.length > maxValueBytes;

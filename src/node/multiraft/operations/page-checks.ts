@@ -30,21 +30,24 @@ const hasOptions = ({ condition, expectedValue, clientId, keepsTtl, kind, ttlMs 
 export function faultOfPage(operation: Operation, bucket: MapBucket, parts: Parts): string | undefined {
   const { kind, value: page, expectedRevision: floor } = operation;
   const isRestore = kind === OperationKind.RestorePage;
-  if (!takesPages(bucket, true)) return `bucket ${bucket.name} takes no pages`;
-  if (hasOptions(operation)) return 'a page has no condition, request id or kept TTL, and a restored one no TTL';
-  if (page.length > maxKeyPageBytes) return `a page has at most ${maxKeyPageBytes} bytes`;
-  if (floor >= maxFloor) return 'a revision is below 2^47';
+  if (!takesPages(bucket, true)) return `bucket ${bucket.name} does not support bulk writes; write the keys one by one`;
+  if (hasOptions(operation))
+    return 'a bulk write cannot have a condition, a request id or keepTtl, and a bulk restore cannot have a TTL';
+  if (page.length > maxKeyPageBytes) return `a bulk write can have at most ${maxKeyPageBytes} bytes`;
+  if (floor >= maxFloor) return 'a revision must be below 2^47';
   const cursor = new KeyPageCursor(page, isRestore);
   let count = 0;
   while (cursor.next()) {
     const { key } = cursor;
-    if (count++ === 0 && !key.equals(operation.key)) return 'a page is sent under its first key';
+    if (count++ === 0 && !key.equals(operation.key))
+      return 'invalid bulk write: the key of the operation must be the first of its keys';
     if (key.length === 0 || key.length > parts.options.limits.maxKeyBytes || isOrderedKey(key))
-      return `key ${count} of the page is empty, too long or reserved`;
-    if (isRestore && cursor.revision > floor) return `key ${count} of the page has a revision above the floor`;
+      return `key ${count} of the bulk write is empty, too long or reserved`;
+    if (isRestore && cursor.revision > floor)
+      return `key ${count} of the bulk restore has a revision above the declared maximum`;
   }
-  if (count === 0 || !cursor.isAtEnd) return 'the page is malformed';
-  return count > maxPageRecords ? `a page has at most ${maxPageRecords} records` : undefined;
+  if (count === 0 || !cursor.isAtEnd) return 'the bulk write is malformed';
+  return count > maxPageRecords ? `a bulk write can have at most ${maxPageRecords} keys` : undefined;
 }
 
 /**
@@ -56,9 +59,11 @@ export function misfitOfPage(
   bucket: MapBucket,
   parts: ValueLimitParts,
 ): string | undefined {
-  if (!takesPages(bucket, false)) return `bucket ${bucket.name} takes no pages of puts`;
+  if (!takesPages(bucket, false)) return `bucket ${bucket.name} does not support bulk puts; write the keys one by one`;
   let longest = 0;
   for (const cursor = new KeyPageCursor(page, false); cursor.next(); ) longest = Math.max(longest, cursor.valueBytes);
   const isAboveLimit = bucket.maxValueBytes > 0 && longest > bucket.maxValueBytes;
-  return isAboveLimit ? 'a value of the page is too large for the bucket' : faultOfValueSize(parts, longest, bucket);
+  return isAboveLimit
+    ? 'a value of the bulk write exceeds the maximum value size of the bucket'
+    : faultOfValueSize(parts, longest, bucket);
 }

@@ -257,7 +257,10 @@ export class ReadIndexes {
       return decode(payload);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.parts.logger.warn({ error: error.message }, 'dropped a malformed message about read indexes');
+      this.parts.logger.warn(
+        { error: error.message },
+        'dropped a malformed read index message: if this recurs, check what else publishes on the subjects of the cluster',
+      );
       return undefined;
     }
   }

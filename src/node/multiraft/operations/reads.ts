@@ -27,7 +27,8 @@ import { errorResult } from './results.js';
 import type { TermChecks } from './term-checks.js';
 
 const nothingDropped: readonly unknown[] = [];
-const unsettled = 'a transaction has the key, and the shard where it is decided does not answer';
+const unsettled =
+  'the key is locked by a transaction, and the shard that decides its outcome is not responding; retry later';
 
 /** Serves lease operations for the shards led here. */
 export type LeaseServer = { serve(group: Group, pending: PendingOperation): void };

@@ -66,8 +66,11 @@ export class LocalReplicaReads {
     const { operation } = pending;
     const { requestId, level } = operation;
     if (!group.isReadable) {
-      const why = group.isStoodInFor ? 'is damaged, others are not' : 'is being brought up to date';
-      answers.answer(pending, errorResult(requestId, 'BUSY', `the replica ${why}`));
+      const why = group.isStoodInFor ? 'is damaged' : 'is still catching up';
+      answers.answer(
+        pending,
+        errorResult(requestId, 'BUSY', `this replica ${why}; retry, so that another replica can serve the read`),
+      );
       return true;
     }
     if (store.places.hasLost(group.shardId, operation.key)) {
@@ -87,14 +90,24 @@ export class LocalReplicaReads {
         // `atLeastIndex` may also come from a history that was rolled back. The leader confirms its leadership and
         // answers.
         if (group.raft.isLeader && operation.atLeastIndex > group.raft.lastIndex) return false;
-        answers.answer(pending, errorResult(requestId, 'BUSY', 'the replica is behind what this session has seen'));
+        answers.answer(
+          pending,
+          errorResult(requestId, 'BUSY', 'this replica is behind what the client has already seen; retry shortly'),
+        );
         return true;
       }
       if (operation.maxStalenessMs > 0 && (ageMs === undefined || ageMs > operation.maxStalenessMs)) {
         // A leader can confirm that its data is current.
         if (group.raft.isLeader) return false;
         const age = ageMs === undefined ? 'of unknown age' : `up to ${Math.ceil(ageMs)} ms old`;
-        answers.answer(pending, errorResult(requestId, 'TOO_STALE', `the data of the replica are ${age}`));
+        answers.answer(
+          pending,
+          errorResult(
+            requestId,
+            'TOO_STALE',
+            `the data of this replica is ${age}; raise the maximum staleness, or retry when the shard has a leader`,
+          ),
+        );
         return true;
       }
     }

@@ -105,7 +105,7 @@ export class ResultOutbox {
   private sendable(result: OperationResult, maxPayloadBytes: number): OperationResult {
     const bytes = valueBytesOf(result) + replicaBytesOf(result) + 2 * resultOverheadBytes;
     if (bytes <= maxPayloadBytes) return result;
-    const message = `the value has ${valueBytesOf(result)} bytes; a message of this NATS server carries ${maxPayloadBytes}: it ${responseNeedsWords(bytes)}`;
+    const message = `the value has ${valueBytesOf(result)} bytes, but a NATS message can have at most ${maxPayloadBytes}: it ${responseNeedsWords(bytes)}`;
     return errorResult(result.requestId, 'TOO_LARGE', message, { maybeHappened: result.servedLevel === notRead });
   }
 

@@ -111,7 +111,7 @@ export const errorResult = (
  * is stored.
  */
 export const busyResult = (requestId: number, maybeHappened = false): OperationResult =>
-  errorResult(requestId, 'BUSY', 'too much waits to be sent from this node', { maybeHappened });
+  errorResult(requestId, 'BUSY', 'this node has too many responses waiting to be sent; retry later', { maybeHappened });
 
 export const locksHeldResult = (requestId: number): OperationResult => ({
   ...errorResult(requestId, 'BUSY', locksHeldWords),
@@ -119,31 +119,35 @@ export const locksHeldResult = (requestId: number): OperationResult => ({
 });
 
 export const replacedResult = (requestId: number): OperationResult =>
-  errorResult(requestId, 'BUSY', 'the replica was replaced or found damaged while it was read');
+  errorResult(requestId, 'BUSY', 'the replica was replaced or found damaged during the read; retry');
 
 export const reusedIdWords =
   'nothing was written: the request id was used for another kind of write on this key; give each write an id of its own';
 
-const readsTooLargeMessage = 'what the transaction reads does not fit into one message; nothing was changed';
+const readsTooLargeMessage =
+  'the values that the transaction reads do not fit into one message, so nothing was changed; read fewer keys';
 
 /** The message for a refusal by the state machine, where the error code alone does not explain it. */
 export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease, value }: Operation): string => {
   if (codeOf(code) === 'WRONG_SHARD') return splitMessage;
-  if (kind === OperationKind.FenceKey) return 'too many clients have recently given up writes in this bucket';
+  if (kind === OperationKind.FenceKey)
+    return 'too many clients have recently abandoned timed-out writes in this bucket; retry later';
   if (kind === OperationKind.Transaction) return codeOf(code) === 'TOO_LARGE' ? readsTooLargeMessage : '';
   switch (codeOf(code)) {
     case 'LEASE_OVER':
-      return 'nothing was written: its lease is over, or was never granted';
+      return 'nothing was written: the lease has ended or was never granted';
     case 'BUCKET_FULL':
       return `nothing was written: ${refusalWords(code)}`;
     case 'CONFLICT':
-      return kind === OperationKind.GrantLease ? 'there is a lease of this name' : '';
+      return kind === OperationKind.GrantLease ? 'a lease with this name already exists' : '';
     case 'TOO_LARGE':
       if (kind === OperationKind.Refuse) return value.toString();
-      if (kind === OperationKind.GrantLease) return 'the shard of this {tag} has as many leases as it may have';
-      if (lease !== undefined) return 'as many keys of this shard hang on leases as may do so';
+      if (kind === OperationKind.GrantLease)
+        return 'the shard of this hash tag has reached its limit of leases; revoke some, or use another tag';
+      if (lease !== undefined)
+        return 'the shard has reached its limit of keys attached to leases; delete some, or use another hash tag';
       if (maxOldValueBytes === 0) break;
-      return `the value has more than the ${maxOldValueBytes} bytes that can be told, and stays as it is`;
+      return `nothing was changed: the value exceeds the ${maxOldValueBytes} bytes that the response can return; use get and then del`;
   }
   return refusalWords(code) ?? '';
 };
@@ -155,7 +159,7 @@ export function orderRefusalResult(requestId: number, code: number): OperationRe
   return result;
 }
 
-const splitMessage = 'the shard was split, and the key is in the other half';
+const splitMessage = 'the shard was split, and the key is now in another shard; retry with the current cluster map';
 
 export const elsewhereResult = (requestId: number): OperationResult =>
   errorResult(requestId, 'WRONG_SHARD', splitMessage);

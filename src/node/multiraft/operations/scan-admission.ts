@@ -40,7 +40,7 @@ export class ScanAdmission {
 
   constructor(private readonly parts: ScanAdmissionParts) {
     this.pages = new WorkQueue(parts.clock, 'scans', pageQueueLimits, parts.demand);
-    this.lookUps = new WorkQueue(parts.clock, 'look-ups of unique values', lookUpLimits);
+    this.lookUps = new WorkQueue(parts.clock, 'lookups in unique indexes', lookUpLimits);
     this.pageLimits = { ...defaultPageLimits, maxReadBytes: parts.maxPageReadBytes ?? defaultPageLimits.maxReadBytes };
   }
 
@@ -70,7 +70,12 @@ export class ScanAdmission {
   add(deadlineMs: number, requestBytes: number, job: PageJob): void {
     if (this.waitingBytes > 0 && this.waitingBytes + requestBytes > maxWaitingScanBytes) {
       this.refusedForBytes++;
-      job.refuse(new RingraftError('BUSY', `scan requests of ${this.waitingBytes} bytes are waiting on this node`));
+      job.refuse(
+        new RingraftError(
+          'BUSY',
+          `too many scans are waiting on this node (${this.waitingBytes} bytes of requests); retry later`,
+        ),
+      );
       return;
     }
     this.waitingBytes += requestBytes;

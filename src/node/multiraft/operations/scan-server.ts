@@ -167,7 +167,8 @@ export class ScanServer {
       send();
       return;
     }
-    const refuse = (): void => this.answer(replyTo, failure('BUSY', 'too much waits to be sent from this node'));
+    const refuse = (): void =>
+      this.answer(replyTo, failure('BUSY', 'this node has too many responses waiting to be sent; retry later'));
     largeAnswers.add(replyTo, { bytes: payload.length, heldBytes: payload.length, send, refuse });
   }
 
@@ -175,7 +176,7 @@ export class ScanServer {
     const { request, answer } = asking;
     this.scans++;
     if (request.level > ConsistencyLevel.One || request.level === ConsistencyLevel.Quorum) {
-      answer(failure('BAD_REQUEST', `a scan is linearizable or of level one, not ${request.level}`));
+      answer(failure('BAD_REQUEST', `the consistency of a scan must be linearizable or one, not ${request.level}`));
       return;
     }
     const { maps, store } = this.parts;
@@ -199,7 +200,8 @@ export class ScanServer {
     }
     const shardCount = this.layouts.shardCountOf(request, replyTo, maps.current);
     const fault = bucket?.ordered && faultOfPrefix(bucket, request.query?.prefix ?? request.gte);
-    if (fault || request.shards.length === 0) answer(failure('BAD_REQUEST', fault || 'a scan names its shards'));
+    if (fault || request.shards.length === 0)
+      answer(failure('BAD_REQUEST', fault || 'a scan request must name at least one shard'));
     else if (shardCount === undefined) answer(emptyPage(request.shards));
     else {
       const noteAndAnswer: Answer = (page) => {
@@ -259,7 +261,8 @@ export class ScanServer {
   }
 
   private readSnapshot({ request, answer }: ReceivedScan, id: string, budget: PageBudget): void {
-    if (request.query != null) throw new RingraftError('BAD_REQUEST', 'a snapshot has no indexes');
+    if (request.query != null)
+      throw new RingraftError('BAD_REQUEST', 'a read snapshot cannot be combined with an index query');
     const { view, atMs, share } = this.parts.scanSnapshots.use(id, request.bucketId);
     const range = { gte: request.gte, lt: request.lt.length === 0 ? undefined : request.lt };
     const filter = filterIn(request);
@@ -289,7 +292,7 @@ export class ScanServer {
   private scanLeaderless({ request, answer }: ReceivedScan, bucket: LeaderlessBucket, budget: PageBudget): void {
     const leaderless = this.parts.leaderless();
     if (leaderless === undefined) {
-      answer(failure('BUSY', 'this node has only begun to start'));
+      answer(failure('BUSY', 'this node is still starting; retry shortly'));
       return;
     }
     const maxBytes = this.parts.bus.maxPayloadBytes - pageOverheadBytes;
@@ -378,7 +381,7 @@ function encodeFitting(page: ScanPage, maxPayloadBytes: number): Buffer {
   if (payload.length <= maxPayloadBytes) return payload;
   const [pair] = page.pairs;
   const key = pair?.key.subarray(0, shownKeyBytes).toString() ?? '';
-  const message = `the value of ${key} has ${pair?.value.length} bytes; a message of this NATS server carries ${maxPayloadBytes}: it ${responseNeedsWords(payload.length)}, or scan keys only`;
+  const message = `the value of ${key} has ${pair?.value.length} bytes, but a NATS message can have at most ${maxPayloadBytes}: it ${responseNeedsWords(payload.length)}; or scan keys only`;
   return encodeScanPage(failure('TOO_LARGE', message));
 }
 

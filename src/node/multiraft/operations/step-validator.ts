@@ -59,27 +59,29 @@ const hasWork = (kind: StepKind): boolean =>
 
 function faultOfOperation({ kind, value, ttlMs, keepsTtl }: TransactionOperation): string | undefined {
   if (isWriteInTransaction(kind) === undefined && !isCopying({ kind }))
-    return `a transaction has no operation of kind ${kind}`;
+    return `a transaction does not support operations of kind ${kind}`;
   if (kind === OperationKind.Increment && Number.isNaN(numberIn(value)))
-    return 'an amount is a whole number within 2^53';
+    return 'the increment must be an integer between -2^53 and 2^53';
   if (keepsTtl === true && !givesTime(kind)) return keptTtlWords;
-  return ttlMs <= maxTtlMs ? undefined : 'a time to live is at most ten years';
+  return ttlMs <= maxTtlMs ? undefined : 'a TTL must be at most ten years';
 }
 
 function faultOfStep(step: TransactionStep, { sequence, maxOldValueBytes }: Operation): string | undefined {
   const { kind, attempt, home, comparisons, thenDo, elseDo, requestClient, branch } = step;
-  if (!kinds.has(kind) || !branches.has(branch)) return `unknown step of a transaction: ${kind}`;
+  if (!kinds.has(kind) || !branches.has(branch)) return `invalid transaction step: unknown kind ${kind}`;
   if (tells(kind) && (sequence === 0 || maxOldValueBytes === 0)) {
-    return 'a step of a transaction has a sequence and an answer';
+    return 'invalid transaction step: it requires a sequence number and a maximum response size';
   }
   const attempts = kind === StepKind.Forget ? step.attempts : [attempt];
   if (kind !== StepKind.Transact && attempts.some(({ length }) => length !== identityBytes)) {
-    return 'an attempt has 8 bytes';
+    return 'invalid transaction step: an attempt id must have 8 bytes';
   }
-  if (kind === StepKind.Prepare && home === null) return 'a transaction over several shards has a home';
-  if (requestClient.length !== 0 && requestClient.length !== identityBytes) return 'a request has 8 bytes';
+  if (kind === StepKind.Prepare && home === null)
+    return 'invalid transaction step: a transaction over several shards requires a primary shard';
+  if (requestClient.length !== 0 && requestClient.length !== identityBytes)
+    return 'invalid transaction step: the hash of the request id must have 8 bytes';
   if (!comparisons.every(({ part, operator }) => parts.has(part) && operators.has(operator)))
-    return 'unknown comparison';
+    return 'invalid transaction step: unknown comparison';
   for (const operation of [...thenDo, ...elseDo]) {
     const fault = faultOfOperation(operation);
     if (fault !== undefined) return fault;
@@ -143,7 +145,11 @@ export class StepValidator {
     for (const { part, bucketId } of step.comparisons) {
       const bucket = part === ComparedPart.LastRevision ? this.parts.maps.bucket(bucketId) : undefined;
       if (bucket !== undefined && bucket.ordered !== true)
-        return errorResult(requestId, 'BAD_REQUEST', `bucket ${bucket.name} is not ordered`);
+        return errorResult(
+          requestId,
+          'BAD_REQUEST',
+          `this comparison requires an ordered bucket, and ${bucket.name} is not ordered`,
+        );
     }
     let isChanged = false;
     for (const one of [...step.thenDo, ...step.elseDo]) {
@@ -238,7 +244,11 @@ export class StepValidator {
       return errorResult(requestId, code, message);
     }
     if (bucket.merging !== undefined) {
-      return errorResult(requestId, 'BAD_REQUEST', `bucket ${bucket.name} is leaderless: it has no transactions`);
+      return errorResult(
+        requestId,
+        'BAD_REQUEST',
+        `bucket ${bucket.name} is leaderless and does not support transactions`,
+      );
     }
     const fault = key.length === 0 ? 'the key is empty' : faultOfKey(bucket, key);
     if (fault !== undefined) return errorResult(requestId, 'BAD_REQUEST', fault);
@@ -246,7 +256,11 @@ export class StepValidator {
     // the state machine, which may already have applied this step.
     return maps.founding.shardAt(ringHash(key)) === maps.founding.shardAt(maps.arcOf(shardId).start)
       ? undefined
-      : errorResult(requestId, 'WRONG_SHARD', 'a key of the step lies in another shard');
+      : errorResult(
+          requestId,
+          'WRONG_SHARD',
+          'a key of the transaction step belongs to another shard; retry with the current cluster map',
+        );
   }
 
   private addBucketSettings(operation: TransactionOperation, bucket: MapBucket, hasTimeOfBucket: boolean): void {

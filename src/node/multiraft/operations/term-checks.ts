@@ -235,7 +235,10 @@ export class TermChecks implements TurnEnder {
       return decode(payload);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.parts.logger.warn({ error: error.message }, 'dropped a malformed term check');
+      this.parts.logger.warn(
+        { error: error.message },
+        'dropped a malformed leadership check: if this recurs, check what else publishes on the subjects of the cluster',
+      );
       return undefined;
     }
   }

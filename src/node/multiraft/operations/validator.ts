@@ -75,25 +75,25 @@ const conditionKinds: ReadonlySet<number> = new Set(Object.values(ConditionKind)
 export const faultOfBatch = ({ clientId, ackedBelow }: OperationBatch): string | undefined =>
   clientId.length === clientIdBytes && isStorable(ackedBelow)
     ? undefined
-    : 'a client id has 8 bytes, a sequence at most 2^48 - 1';
+    : 'a client id must have 8 bytes, and a sequence number must be below 2^48';
 
 /** Returns why the operation is malformed, regardless of bucket and node. */
 function faultOfForm(operation: Operation): string | undefined {
   const { kind, clientId, condition, level } = operation;
   const isKnown = isRead(operation) || isWrite(operation) || isMergeKind(kind) || isLeaseKind(kind);
   if (!isKnown || kind === OperationKind.Refuse) return `unknown kind of operation: ${kind}`;
-  if (clientId.length !== 0 && clientId.length !== clientIdBytes) return 'a client id has 8 bytes';
+  if (clientId.length !== 0 && clientId.length !== clientIdBytes) return 'a client id must have 8 bytes';
   if (kind === OperationKind.Increment && Number.isNaN(numberIn(operation.value))) {
-    return 'an amount is a whole number within 2^53';
+    return 'the increment must be an integer between -2^53 and 2^53';
   }
   if (!conditionKinds.has(condition) || !Number.isSafeInteger(operation.expectedRevision)) {
     return `unknown condition ${condition}, or a revision beyond 2^53`;
   }
-  if (!isStorable(operation.sequence)) return 'a sequence is at most 2^48 - 1';
+  if (!isStorable(operation.sequence)) return 'a sequence number must be below 2^48';
   if (operation.maxOldValueBytes > 0 && clientId.length === 0 && kind !== OperationKind.Transaction) {
-    return 'a write that tells the old value has a client id of its own: its answer is remembered under that';
+    return 'a write that returns the old value requires its own client id, under which its response is recorded';
   }
-  if (!(operation.ttlMs <= maxTtlMs)) return 'a time to live is at most ten years';
+  if (!(operation.ttlMs <= maxTtlMs)) return 'a TTL must be at most ten years';
   if (operation.keepsTtl === true && !givesTime(kind)) return keptTtlWords;
   if (needsLeases(operation)) return faultOfLease(operation);
   return level > ConsistencyLevel.One ? `unknown consistency level: ${level}` : undefined;
@@ -103,11 +103,13 @@ function faultOfForm(operation: Operation): string | undefined {
 function faultOfStamp(operation: Operation, bucket: MapBucket | undefined): string | undefined {
   const { kind, stamp, sequence, bucketId, value } = operation;
   if (kind === OperationKind.Fence && (stamp === undefined || bucketId !== systemBucketId || value.length > 0))
-    return 'a fence requires a stamp, bucket 0 and an empty value';
+    return 'invalid write fence: it requires an ordering stamp, bucket 0 and an empty value';
   if (stamp === undefined) return undefined;
-  if (!isValidStamp(stamp)) return 'invalid stamp';
+  if (!isValidStamp(stamp)) return 'invalid ordering stamp on a write';
   const isLogged = isWrite(operation) && bucket?.merging === undefined;
-  return isLogged && sequence > 0 ? undefined : 'a stamp requires a write with a sequence, in a bucket with leaders';
+  return isLogged && sequence > 0
+    ? undefined
+    : 'an ordering stamp requires a write with a sequence number, in a sharded or ordered bucket';
 }
 
 /** Whether the operation exists only to keep calls in order. It changes no key. */
@@ -121,10 +123,10 @@ function faultOfCallOrder(operation: Operation, bucket: MapBucket | undefined): 
     return 'a call sequence must be above its predecessor and below 2^48, and a writer below 2^48';
   if (!isWrite(operation) || bucket?.merging !== undefined) {
     const needsLog = predecessor > 0 || isOrderingKind(kind);
-    return needsLog ? 'key fences and batches require logged operations, in a bucket with leaders' : undefined;
+    return needsLog ? 'key fences and batches require a write in a sharded or ordered bucket' : undefined;
   }
   if (kind === OperationKind.FenceKey) return predecessor > 0 ? 'a key fence cannot have a predecessor' : undefined;
-  return sequence === 0 ? 'a write with a call sequence requires a sequence' : undefined;
+  return sequence === 0 ? 'a write with a call sequence also requires a sequence number' : undefined;
 }
 
 /** Returns which size limit the key or value exceeds, if any. */
@@ -135,7 +137,8 @@ export function faultOfSize(
 ): string | undefined {
   const { limits } = parts.options;
   const prefixBytes = bucket.ringTag === undefined ? 0 : orderedPrefixBytes;
-  if (operation.key.length - prefixBytes > limits.maxKeyBytes) return `a key has at most ${limits.maxKeyBytes} bytes`;
+  if (operation.key.length - prefixBytes > limits.maxKeyBytes)
+    return `a key can have at most ${limits.maxKeyBytes} bytes`;
   const fault = faultOfValueSize(parts, Math.max(operation.value.length, operation.expectedValue.length), bucket);
   if (fault !== undefined) return fault;
   return exceedsBucketLimit(operation, bucket) ? bucketLimitWords(bucket) : undefined;
@@ -143,12 +146,16 @@ export function faultOfSize(
 
 /** The error message for a write to a mirror. */
 export const followsWords = ({ name, mirror }: MapBucket): string =>
-  `bucket ${name} follows bucket ${mirror?.bucket} of ${mirror?.from} and takes no other writes; kvctl mirror promote ends that`;
+  `bucket ${name} is a read-only mirror of bucket ${mirror?.bucket} of ${mirror?.from}; write to the source, or make the mirror writable with kvctl mirror promote`;
+
+/** The error message for an operation above this node's feature level. The cluster may have reached it a moment ago. */
+const featureLevelMessage = (what: string, level: number): string =>
+  `${what} requires feature level ${level}, which is not active on this node yet; upgrade all nodes, then retry`;
 
 /** The error message for a write on a full disk. */
 function fullDiskMessage(node: NodeId, isLogFull: boolean): string {
-  const taken = isLogFull ? 'not even deletes are taken' : 'only reads and deletes are taken';
-  return `nothing was written: the disk of ${node} is full, and ${taken} until there is room`;
+  const taken = isLogFull ? 'even deletes are refused' : 'only reads and deletes are accepted';
+  return `nothing was written: the disk of ${node} is full, and ${taken} until disk space is freed`;
 }
 
 /**
@@ -234,42 +241,43 @@ export class Validator {
     const { options, maps, store, answers, memory } = this.parts;
     const { maxInflightOperations, maxPendingWriteBytes } = options.limits;
     if (operation.maxOldValueBytes > 0 && !supports(maps.featureLevel, 'oldValues')) {
-      return `this node has not heard yet that every node tells old values (feature level ${levelFor('oldValues')})`;
+      return featureLevelMessage('returning the old value', levelFor('oldValues'));
     }
     if (operation.kind === OperationKind.Purge && !supports(maps.featureLevel, 'history')) {
-      return `this node has not heard yet that every node purges (feature level ${levelFor('history')})`;
+      return featureLevelMessage('a purge', levelFor('history'));
     }
     if (needsLeases(operation) && !supports(maps.featureLevel, 'leases')) {
-      return `this node has not heard yet that every node knows leases (feature level ${levelFor('leases')})`;
+      return featureLevelMessage('a lease', levelFor('leases'));
     }
     if (operation.kind === OperationKind.Restore && !supports(maps.featureLevel, 'backups')) {
-      return `this node has not heard yet that every node restores keys (feature level ${levelFor('backups')})`;
+      return featureLevelMessage('a restore', levelFor('backups'));
     }
     if (isPageKind(operation.kind) && !supports(maps.featureLevel, 'keyPages')) {
-      return `this node has not heard yet that every node takes pages (feature level ${levelFor('keyPages')})`;
+      return featureLevelMessage('a bulk write', levelFor('keyPages'));
     }
     if (operation.kind === OperationKind.Edit && !supports(maps.featureLevel, 'edits')) {
-      return `this node has not heard yet that every node takes edits (feature level ${levelFor('edits')})`;
+      return featureLevelMessage('an edit', levelFor('edits'));
     }
     if (operation.keepsTtl === true && !supports(maps.featureLevel, 'keptTtls')) {
-      return `this node has not heard yet that every node keeps TTLs (feature level ${levelFor('keptTtls')})`;
+      return featureLevelMessage('keeping a TTL', levelFor('keptTtls'));
     }
     if (isOfTransaction(operation) && !supports(maps.featureLevel, 'transactions')) {
-      return `this node has not heard yet that every node knows transactions (feature level ${levelFor('transactions')})`;
+      return featureLevelMessage('a transaction', levelFor('transactions'));
     }
     if (operation.stamp !== undefined && !supports(maps.featureLevel, 'writeStamps')) {
-      return `this node has not heard yet that every node checks stamps (feature level ${levelFor('writeStamps')})`;
+      return featureLevelMessage('ordering JetStream writes', levelFor('writeStamps'));
     }
     if (operation.callSequence && bucket?.merging === undefined && !supports(maps.featureLevel, 'callOrder')) {
-      return `this node has not heard yet that every node orders calls (feature level ${levelFor('callOrder')})`;
+      return featureLevelMessage('keeping the order of calls', levelFor('callOrder'));
     }
-    if (answers.inflight >= maxInflightOperations) return `${answers.inflight} operations are in flight on this node`;
+    if (answers.inflight >= maxInflightOperations)
+      return `this node is overloaded: ${answers.inflight} operations are in flight; retry later`;
     if (memory !== undefined && takesMemory(operation)) {
       const refusal = memory.refusalOf(writtenBytesOf(operation), answers.bytesAheadOf(operation));
       if (refusal !== undefined) return refusal;
     }
     return isWrite(operation) && store.pendingWriteBytes > maxPendingWriteBytes
-      ? 'the store is behind with its writes'
+      ? 'the disk of this node is not keeping up with writes; retry later'
       : undefined;
   }
 
@@ -283,7 +291,7 @@ export class Validator {
     return errorResult(
       requestId,
       'BAD_REQUEST',
-      `bucket ${bucket.name} has leaders: this is of leaderless buckets alone`,
+      `this operation or option requires a leaderless bucket, and ${bucket.name} is not leaderless`,
     );
   }
 

@@ -40,8 +40,8 @@ export const appendLimitOf = (parts: ValueLimitParts, bucket: MapBucket | undefi
 
 /** What the cluster lacks for a large value. */
 function lackWords({ maps, bus }: ValueLimitParts, payloadBytes: number): string {
-  const level = `needs feature level ${levelFor('largeValues')} (the cluster has ${maps.featureLevel})`;
-  const payload = `${needsPayloadWords(payloadBytes)} (this node's has ${bus.maxPayloadBytes})`;
+  const level = `requires feature level ${levelFor('largeValues')} (the cluster has ${maps.featureLevel})`;
+  const payload = `${needsPayloadWords(payloadBytes)} (the server of this node has ${bus.maxPayloadBytes})`;
   if (supports(maps.featureLevel, 'largeValues')) return payload;
   return bus.maxPayloadBytes >= payloadBytes ? level : `${level}, and ${payload}`;
 }
@@ -50,9 +50,9 @@ function lackWords({ maps, bus }: ValueLimitParts, payloadBytes: number): string
 export function faultOfValueSize(parts: ValueLimitParts, bytes: number, bucket: MapBucket): string | undefined {
   const limit = valueLimitOf(parts);
   if (bytes <= limit) return undefined;
-  const fault = `a value has at most ${limit} bytes`;
+  const fault = `a value can have at most ${limit} bytes`;
   if (bytes > (parts.options.limits.maxValueBytes ?? maxLargeValueBytes)) return fault;
-  return `${fault}; one of ${bytes} ${lackWords(parts, payloadForValue(bytes, bucket.merging !== undefined))}`;
+  return `${fault}; a value of ${bytes} bytes ${lackWords(parts, payloadForValue(bytes, bucket.merging !== undefined))}`;
 }
 
 /** The end of the error message for an append beyond the limit. It is empty unless large values would raise that. */
@@ -62,7 +62,7 @@ export function appendRemedyOf(parts: ValueLimitParts, bucket: MapBucket | undef
     bucket?.maxValueBytes || maxLargeValueBytes,
     parts.options.limits.maxValueBytes ?? maxLargeValueBytes,
   );
-  return limit < possible ? `; one of more than ${limit} bytes ${lackWords(parts, largePayloadBytes)}` : '';
+  return limit < possible ? `; a value of more than ${limit} bytes ${lackWords(parts, largePayloadBytes)}` : '';
 }
 
 /**

@@ -144,7 +144,11 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
   private whyAwaitsDrop({ shardId }: Group, { operation }: PendingOperation): OperationResult | undefined {
     const { store, maps } = this.parts;
     if (!operation.writer || !store.calls.awaitsDrop(shardId, operation.writer, maps.removedBuckets)) return undefined;
-    return errorResult(operation.requestId, 'BUSY', 'a bucket is being removed');
+    return errorResult(
+      operation.requestId,
+      'BUSY',
+      'the write must wait until the removal of a bucket has finished; retry shortly',
+    );
   }
 
   private gather(
@@ -203,7 +207,9 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       this.mayHaveLockedWrites = true;
       const operations = takeGivenUp(group, nowMs).map(({ pending }) => pending);
       for (const pending of operations) pending.freeAt = momentOf(nowMs);
-      this.refuse(operations, group, (id) => errorResult(id, 'BUSY', 'a transaction has the key'));
+      this.refuse(operations, group, (id) =>
+        errorResult(id, 'BUSY', 'the key is locked by a transaction; retry shortly'),
+      );
       if (operations.length > 0) this.parts.groups.schedule();
     }
     this.refusals.flush();
@@ -237,7 +243,9 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
         group.proposals.push({ index: proposed.index, term: proposed.term, operations, steps });
         this.parts.store.foresee(group.shardId, batch);
       } else if (proposed === 'busy') {
-        this.refuse(operations, group, (id) => errorResult(id, 'BUSY', 'too much is waiting for a majority'));
+        this.refuse(operations, group, (id) =>
+          errorResult(id, 'BUSY', 'too many writes of this shard are waiting to be replicated; retry later'),
+        );
       } else {
         this.refuseAsNotLeader(operations, group);
       }

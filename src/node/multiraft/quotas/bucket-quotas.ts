@@ -108,7 +108,8 @@ export class BucketQuotas {
     if (additions.length === 0) return undefined;
     for (const [bucket, bytes] of bytesByBucket(additions)) {
       const led = this.ledOf(group, bucket);
-      const delay = led === undefined ? 'the shard is not ready to count what it holds' : led.delayOf(bytes);
+      const delay =
+        led === undefined ? 'the shard cannot check the quota of the bucket yet; retry shortly' : led.delayOf(bytes);
       if (delay !== undefined) return delay;
     }
     return undefined;

@@ -180,12 +180,16 @@ export class LedBucket {
   /** Returns why a write that may add `bytes` should be retried later, if it should. */
   delayOf(bytes: number): string | undefined {
     const { name } = this.bucket;
-    if (!this.isReady) return `the shard is counting what it holds of bucket ${name}`;
+    if (!this.isReady) return `the shard is still measuring the size of bucket ${name} for its quota; retry shortly`;
     if (!this.hasPolicy)
-      return this.dropsVersionsFor(bytes) ? `bucket ${name} is dropping the history of removed keys` : undefined;
+      return this.dropsVersionsFor(bytes)
+        ? `bucket ${name} is at its quota and is dropping the history of deleted keys; retry shortly`
+        : undefined;
     if (this.isFullFor(bytes)) return undefined;
     const isBehind = this.heldBytes() + this.expected.maxAddedBytes > (1 + slack) * this.shareBytes;
-    return isBehind ? `bucket ${name} is written faster than it evicts` : undefined;
+    return isBehind
+      ? `bucket ${name} receives writes faster than it can evict keys; retry later, or write more slowly`
+      : undefined;
   }
 
   /**

@@ -140,7 +140,7 @@ export function afterRecovery(
     return force(parts, shard, forced, recovery, log);
   }
   if (log.hardState.currentTerm >= forced.term) return log;
-  return { damage: `a forced recovery went on with the replica on ${forced.nodeId}` };
+  return { damage: `a forced recovery replaced it with the replica on ${forced.nodeId}` };
 }
 
 function force(

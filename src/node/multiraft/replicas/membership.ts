@@ -31,10 +31,10 @@ const nearlyCaughtUpEntries = 16;
 export function checkDispensable({ raft, shardId, replicaId }: Group): void {
   const { voters, outgoing, learners } = raft.configuration;
   if (outgoing.length > 0 || learners.length > 0 || !voters.includes(replicaId)) {
-    throw new RingraftError('BUSY', `the membership of shard ${shardId} is changing`);
+    throw new RingraftError('BUSY', `the membership of shard ${shardId} is changing; retry shortly`);
   }
   if (2 * (voters.length - 1) > voters.length) return;
-  const message = `shard ${shardId} has ${voters.length} voting replica(s): without this one there is no majority`;
+  const message = `shard ${shardId} would have no majority without this replica, because it has only ${voters.length} voting ${voters.length === 1 ? 'replica' : 'replicas'}`;
   throw new RingraftError('NO_QUORUM', message);
 }
 
@@ -48,24 +48,36 @@ export function takeInLearner(group: Group, shard: MapShard | undefined, node: N
   const { configuration } = raft;
   if (!raft.isLeader) {
     const leader = group.leaderNode;
-    throw new RingraftError('NOT_LEADER', `node ${leader ?? '(none)'} leads shard ${group.shardId}`, {
-      fields: { leader },
-    });
+    throw new RingraftError(
+      'NOT_LEADER',
+      `this node does not lead shard ${group.shardId}; its leader is ${leader ?? 'unknown'}`,
+      {
+        fields: { leader },
+      },
+    );
   }
   if (configuration.voters.includes(newId) || configuration.learners.includes(newId)) {
     // The change must be committed first, because the requester creates the replica as soon as this succeeds.
     if (raft.isConfigurationCommitted) return;
-    throw new RingraftError('BUSY', 'the change is not committed yet');
+    throw new RingraftError('BUSY', 'the membership change is not committed yet; retry shortly');
   }
   if (shard === undefined || isOutdated(group, shard) || !isPlacedOn(shard, node)) {
-    throw new RingraftError('BUSY', `the map of this node places no replica of shard ${group.shardId} on ${node}`);
+    throw new RingraftError(
+      'BUSY',
+      `the cluster map of this node does not assign shard ${group.shardId} to ${node} yet; retry shortly`,
+    );
   }
   const proposed = raft.proposeConfiguration({
     voters: configuration.voters,
     learners: [...configuration.learners.filter((id) => group.nodes.get(id) !== node), newId],
     nodes: { [newId]: node },
   });
-  throw new RingraftError('BUSY', typeof proposed === 'string' ? `not now: ${proposed}` : 'the change is under way');
+  throw new RingraftError(
+    'BUSY',
+    typeof proposed === 'string'
+      ? `cannot change the membership of the shard right now (${proposed}); retry shortly`
+      : 'the membership change is in progress; retry shortly',
+  );
 }
 
 /**

@@ -272,18 +272,20 @@ function restore(
 ): Found {
   if (recovered === undefined) {
     if (wal.damage !== undefined) return { damage: wal.damage };
-    if (position.appliedIndex > 0) return { damage: 'there is state and no log' };
+    if (position.appliedIndex > 0) return { damage: 'the replica has stored data, but its log is missing' };
     // A replica that was removed and not yet rebuilt must never restart with the initial configuration
     // (docs/internals/pitfalls.md 22).
     return mayFound ? firstState(maps.current, shard) : { damage: undefined };
   }
   if (recovered.damage !== undefined) return { damage: recovered.damage };
   if (position.needsSnapshot) {
-    return { damage: damage.reasonOf(shard.id) ?? 'a snapshot was being installed and its staged bytes are gone' };
+    return {
+      damage: damage.reasonOf(shard.id) ?? 'a Raft snapshot was being installed, and its temporary data is missing',
+    };
   }
   const { snapshot, entries } = recovered;
   if (position.appliedIndex < snapshot.index) {
-    const gap = `the log begins after ${snapshot.index}, the state ends at ${position.appliedIndex}`;
+    const gap = `log entries are missing: the log begins after ${snapshot.index}, but the state ends at ${position.appliedIndex}`;
     return { damage: lostState?.(shard.id) ?? gap };
   }
   const lastIndex = entries[entries.length - 1]?.index ?? snapshot.index;
@@ -294,7 +296,10 @@ function restore(
   // An empty log behind the state is normal for a split-off half, and needs no warning.
   if (shard.split === undefined || lastIndex > 0) {
     const fields = { shardId: shard.id, appliedIndex: position.appliedIndex, lastIndex };
-    logger.warn(fields, 'the state is ahead of the log: restarting the log after the applied index');
+    logger.warn(
+      fields,
+      'the state is ahead of the log: restarting the log after the applied index; no action is needed',
+    );
   }
   const reset = { index: position.appliedIndex, term: position.appliedTerm, configuration: position.configuration };
   wal.appendSnapshot(shard.id, reset);

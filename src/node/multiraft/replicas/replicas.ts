@@ -320,9 +320,9 @@ export class Replicas {
   rebuild(shardId: ShardId, reason: string): void {
     const group = this.parts.groups.get(shardId);
     if (group === undefined && this.repair.isWaiting(shardId)) {
-      throw new RingraftError('BUSY', `the replica of shard ${shardId} is being rebuilt already`);
+      throw new RingraftError('BUSY', `the replica of shard ${shardId} is already being rebuilt`);
     }
-    if (group === undefined) throw new RingraftError('WRONG_SHARD', `this node holds no replica of shard ${shardId}`);
+    if (group === undefined) throw new RingraftError('WRONG_SHARD', `this node has no replica of shard ${shardId}`);
     checkDispensable(group);
     this.replace(group, reason);
   }
@@ -374,7 +374,10 @@ export class Replicas {
     const shard = this.parts.maps.shard(id);
     const isInTheWay = this.removing.has(id) || this.halves.isExpected(id);
     if (shard === undefined || !isPlacedOn(shard, this.options.nodeId) || isInTheWay) {
-      throw new RingraftError('BUSY', `the map of this node does not place shard ${shardId} here, or not yet`);
+      throw new RingraftError(
+        'BUSY',
+        `this node cannot create a replica of shard ${shardId} yet: its cluster map does not assign the shard to it, or a removal or split is in progress`,
+      );
     }
     const group = this.parts.groups.get(id);
     if (group === undefined) {
@@ -465,7 +468,10 @@ export class Replicas {
     try {
       bus.publish('client', adminSubject(this.options.cluster, node), Buffer.from(JSON.stringify(invitation)));
     } catch (error) {
-      logger.warn({ shardId, node, error: messageOf(error) }, 'could not invite a node');
+      logger.warn(
+        { shardId, node, error: messageOf(error) },
+        'could not ask a node to create its replica of a shard: will retry',
+      );
     }
   }
 

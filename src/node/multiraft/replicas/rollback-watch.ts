@@ -87,7 +87,11 @@ export class RollbackWatch implements RollbackPort {
     // If the greater mark is from this very incarnation, the machine may have been resumed with its memory, and every
     // replica is suspect.
     const ids = isOlderStart ? this.startIds : this.parts.replicas.ids;
-    this.condemn(ids, `${from} has seen writes that its log no longer has`, Math.max(heardLogMark, earlierLogMark));
+    this.condemn(
+      ids,
+      `${from} has seen writes that are missing from the log of this node`,
+      Math.max(heardLogMark, earlierLogMark),
+    );
   }
 
   onHigherIncarnation(from: NodeId, incarnation: number): void {
@@ -97,14 +101,16 @@ export class RollbackWatch implements RollbackPort {
     const fields = { from, known: incarnation, own: options.incarnation };
     logger.warn(
       fields,
-      'another node knows a later incarnation of this node than its disk does: restarting with a higher incarnation',
+      'another node has seen a later start of this node than its disk records, so the disk may be an older copy: restarting with a higher incarnation number',
     );
     notebook.noteIncarnation(incarnation).then(restart, (error: unknown) => groups.fail(error));
   }
 
   onSuperseded(from: NodeId): void {
     const { groups, options } = this.parts;
-    groups.fail(new SupersededError(options.nodeId, `another process, which ${from} has heard from`));
+    groups.fail(
+      new SupersededError(options.nodeId, `another process with the same name, which ${from} is in contact with`),
+    );
   }
 
   /** Hot path. */
@@ -191,7 +197,7 @@ export class RollbackWatch implements RollbackPort {
       const shards = kept.map(({ shardId }) => shardId);
       logger.error(
         { shards },
-        'these shards have too few other replicas for a rebuild: they continue from the older copy',
+        'these shards have too few other replicas for a rebuild: they continue from the older copy of the disk, and may have lost writes (docs/backup.md#an-older-copy-of-a-disk)',
       );
     }
     this.giveUp((id) => ids.has(id) && !kept.some(({ replicaId }) => replicaId === id), replaced);

@@ -42,6 +42,7 @@ const replaceEveryMs = 1000;
  * The damage reason for a replica whose successor an earlier incarnation requested. It implies nothing about the
  * engine's files.
  */
+// This text must stay: it is stored with the shard's damage record, and compared after a restart.
 const askedBefore = 'an earlier life of this node asked for another replica';
 /**
  * How long the leader's permission to be replaced is valid. The leader renews it every two seconds while all other
@@ -85,14 +86,17 @@ export class StateDamage {
   private noteIndex(reason: string): void {
     this.parts.logger.error(
       { reason },
-      'the ordered index is damaged: other nodes serve scans until the state is renewed',
+      'the ordered index is damaged: other nodes serve scans until this node has rebuilt its state; check the disk',
     );
     this.reason ??= `the ordered index: ${reason}`;
   }
 
   private note(shardId: ShardId, reason: string): void {
     const { logger, groups } = this.parts;
-    logger.error({ shardId, reason }, 'the state of a replica is damaged: other replicas will take over');
+    logger.error(
+      { shardId, reason },
+      'the state of a replica is damaged: other replicas will take over; check the disk',
+    );
     if (reason === askedBefore) this.hasOutgoing = true;
     else this.reason ??= `shard ${shardId}: ${reason}`;
     const group = groups.get(shardId);
@@ -116,7 +120,7 @@ export class StateDamage {
     // An unreadable state is already being handled as engine damage.
     if (store.damage.reasonOf(shardId) !== undefined || !this.isStillSo(shardId, index)) return;
     if (group.damage === undefined) {
-      const reason = `after entry ${index} it held something else than a majority of the replicas`;
+      const reason = `after entry ${index} its data differed from that of the majority of the replicas`;
       logger.error({ shardId, index }, 'a replica has diverged from the majority: other replicas will take over');
       this.mark(group, reason);
     }
@@ -235,7 +239,7 @@ export class StateDamage {
     const isSound = (group: Group): boolean => !damaged.includes(group) && this.hasOthers(group);
     if (!isReady || !held.every((group) => !isSound(group) || this.canSpare(group, nowMs))) return;
     this.isRenewing = true;
-    logger.warn({ reason }, 'every shard keeps its quorum without this node: renewing its state');
+    logger.warn({ reason }, 'every shard keeps its quorum without this node: rebuilding its damaged state');
     renewState(reason);
   }
 

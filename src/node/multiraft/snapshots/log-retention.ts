@@ -214,7 +214,7 @@ export class LogRetention {
     group.noteSnapshotFailure(replicaId, reason);
     this.parts.logger.warn(
       { shardId: group.shardId, to: nodeId, reason },
-      'released the log behind a snapshot: the replica may need another snapshot',
+      'stopped keeping log entries for a replica that is catching up: it may need another Raft snapshot, which is sent automatically',
     );
     this.end(retention);
   }

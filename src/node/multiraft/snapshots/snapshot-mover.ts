@@ -124,11 +124,11 @@ export class SnapshotMover {
     const { shardId } = group;
     const arcEnd = keptEnd ?? maps.firstArcOf(shardId).end;
     if (arcEnd < maps.arcOf(shardId).end)
-      throw new RingraftError('BUSY', `shard ${shardId} was split, and this node has not heard of it`);
+      throw new RingraftError('BUSY', `shard ${shardId} was split, but this node has not learned of the split yet`);
     if (arcEnd > (store.places.arcOf(shardId)?.end ?? 0)) {
       throw new RingraftError(
         'BUSY',
-        `the snapshot is older than a split of shard ${shardId}, whose other half is here`,
+        `the Raft snapshot is from before a split of shard ${shardId} that this node has already made`,
       );
     }
     await halves.prepareSnapshot(group, arcEnd);
@@ -214,7 +214,10 @@ export class SnapshotMover {
         this.sending.delete(retained);
         if (!isRingraftError(error)) this.parts.groups.fail(error);
         const reason = retained.failure ?? messageOf(error);
-        this.parts.logger.warn({ ...fields, error: reason }, 'a snapshot transfer failed');
+        this.parts.logger.warn(
+          { ...fields, error: reason },
+          'a snapshot transfer failed: it is retried if the replica still needs it',
+        );
         if (group.leaderTerm === request.term) group.noteSnapshotFailure(request.to, reason);
         // If only the last response was lost, the follower is installing the snapshot and needs the log behind it.
         this.parts.clock.after(500, () => report(retained.isSent));
@@ -280,7 +283,9 @@ export class SnapshotMover {
     const staged = this.receiver.take(group.shardId);
     const { logger, store, groups } = this.parts;
     if (snapshot === undefined || staged === undefined) {
-      groups.fail(new RingraftError('CORRUPT', `shard ${group.shardId}: a snapshot was accepted that is not staged`));
+      groups.fail(
+        new RingraftError('CORRUPT', `shard ${group.shardId}: the data of an accepted Raft snapshot is missing`),
+      );
       return;
     }
     store.installSnapshot(group.shardId, staged, snapshot).then(

@@ -61,7 +61,7 @@ export type SnapshotReceiverParts = {
   readonly onStaged: (group: Group, request: SnapshotRequest) => void;
 };
 
-const noRoom = 'the disk has no room for a snapshot';
+const noRoom = 'not enough free disk space to receive a Raft snapshot';
 
 type Answer = (answer: SnapshotAnswer) => void;
 
@@ -98,7 +98,7 @@ export class SnapshotReceiver {
     const { subject } = message;
     const step = stepOf(message);
     if (step === undefined) {
-      this.parts.logger.warn({ subject }, 'dropped a damaged snapshot message');
+      this.parts.logger.warn({ subject }, 'dropped a damaged snapshot message: the leader will send it again');
       return;
     }
     const { kind, sequence } = step;
@@ -124,7 +124,10 @@ export class SnapshotReceiver {
         if (kind === 'begin') await this.begin(subject, JSON.parse(body.toString()) as SnapshotBegin, answer);
         else await this.continue(subject, kind, sequence, body, answer);
       } catch (error) {
-        this.parts.logger.warn({ subject, error: messageOf(error) }, 'a snapshot could not be staged');
+        this.parts.logger.warn(
+          { subject, error: messageOf(error) },
+          'could not store an incoming Raft snapshot: the leader will retry; check the disk if this recurs',
+        );
         answer({ error: messageOf(error) });
       }
       if (kind === 'begin') this.offers.delete(subject);
@@ -147,7 +150,7 @@ export class SnapshotReceiver {
       return;
     }
     if (group.installing || group.raft.isRestoring) {
-      answer({ error: 'a snapshot is being installed' });
+      answer({ error: 'another Raft snapshot is being installed' });
       return;
     }
     const current = this.incoming.get(shardId);
@@ -169,7 +172,7 @@ export class SnapshotReceiver {
   private async continue(subject: string, kind: string, sequence: number, body: Buffer, answer: Answer): Promise<void> {
     const incoming = this.incomingOn(subject);
     if (incoming === undefined) {
-      answer({ error: 'this transfer is not known here' });
+      answer({ error: 'the receiving node does not know this snapshot transfer' });
       return;
     }
     // For a duplicate step, or one whose predecessor was lost, the last staged step is acknowledged again.

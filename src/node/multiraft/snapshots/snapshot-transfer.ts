@@ -173,10 +173,13 @@ export class SnapshotTransfer {
     // A receiver of release 0.3 or older is silent while an offer waits for its disk.
     if (this.unanswered[0]?.kind === 'begin' && isReceiverAlive()) this.silentTries = 0;
     if (++this.silentTries >= maxTries) {
-      this.fail(new RingraftError('TIMEOUT', 'the receiver of a snapshot does not answer'));
+      this.fail(new RingraftError('TIMEOUT', 'the node that receives the Raft snapshot is not responding'));
     } else if (++this.tries * retryMs >= maxStallMs) {
       this.fail(
-        new RingraftError('TIMEOUT', `the receiver of a snapshot has made no progress for ${maxStallMs / 1000} s`),
+        new RingraftError(
+          'TIMEOUT',
+          `the node that receives the Raft snapshot has made no progress for ${maxStallMs / 1000} s`,
+        ),
       );
     } else {
       for (const step of this.stepsToResend()) {
@@ -199,7 +202,7 @@ export class SnapshotTransfer {
 
   private receive(message: BusMessage): void {
     if (message.noResponders) {
-      this.fail(new RingraftError('UNREACHABLE', 'nobody listens where the snapshot should go'));
+      this.fail(new RingraftError('UNREACHABLE', 'the node that should receive the Raft snapshot is not connected'));
       return;
     }
     const answer = answerOf(message);

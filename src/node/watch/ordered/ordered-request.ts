@@ -99,7 +99,10 @@ export class OrderedRequest {
     }
     const given = foreign !== undefined && hasIdentity(since) ? undefined : decodePlace(since);
     if (given !== undefined && given.selection !== parts.selectionNumber) {
-      throw new RingraftError('BAD_REQUEST', '"since" is the token of a watch of other keys, or of another cluster');
+      throw new RingraftError(
+        'BAD_REQUEST',
+        'the resume token belongs to a watch of other keys or of another cluster; use the same prefix and filter, or start without a token',
+      );
     }
     if (given?.bucketId !== bucket.id || given.since.length !== 2) {
       this.reset(foreign);

@@ -79,7 +79,7 @@ export class VersionRequests {
   ): Promise<VersionPage> {
     const { clock, check } = this.parts;
     if (selection.prefix.length > maxPrefixBytes)
-      throw new RingraftError('TOO_LARGE', `a key or a filter has at most ${maxPrefixBytes} bytes`);
+      throw new RingraftError('TOO_LARGE', `a key or filter can have at most ${maxPrefixBytes} bytes`);
     const endsMs = clock.nowMs() + timeoutMs;
     for (let attempt = 0; ; attempt++) {
       check(bucket);
@@ -87,7 +87,10 @@ export class VersionRequests {
       const page = await this.ask(bucket, selection, attempt < 2 ? query : { ...query, pinnedAt: undefined });
       if (page !== undefined) return page;
       if (clock.nowMs() + retryMs >= endsMs)
-        throw new RingraftError('NO_LEADER', `the shard of bucket ${bucket.name} has no leader, or that is overloaded`);
+        throw new RingraftError(
+          'NO_LEADER',
+          `the shard of bucket ${bucket.name} has no leader, or its leader is overloaded; retry later`,
+        );
       await pause(clock, retryMs);
     }
   }

@@ -117,7 +117,7 @@ test('as many write outcomes as fit a message are returned, however long their k
   }
   const more = Array.from({ length: 61 }, () => ({ op: 'put', key: 'k', value: '' }));
   const refused = await ask('kv.batch.default', { ops: more });
-  t.regex(JSON.parse(refused.body).error.message, /room for 60 operations/);
+  t.regex(JSON.parse(refused.body).error.message, /results of at most 60 operations/);
 });
 
 test('values are read in rounds, which stop once a value does not fit', async (t) => {

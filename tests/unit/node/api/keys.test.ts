@@ -138,8 +138,8 @@ test('the subject form refuses a key that fits no subject, and names the other f
     ['a..b', /an empty token/],
     ['.a', /an empty token/],
     ['a.', /an empty token/],
-    ['a b', /blanks/],
-    ['a ', /blanks/],
+    ['a b', /whitespace/],
+    ['a ', /whitespace/],
     ['a\ufffd', /not UTF-8/],
   ];
   for (const [key, why] of refused) {
@@ -147,7 +147,7 @@ test('the subject form refuses a key that fits no subject, and names the other f
       const { error } = JSON.parse((await ask(`kv.${operation}.default.${key}`)).body);
       t.is(error.code, 'BAD_REQUEST');
       t.regex(error.message, why);
-      t.regex(error.message, new RegExp(`give it to kv\\.${operation}\\.default, in the body`));
+      t.regex(error.message, new RegExp(`send it in the body of a request to kv\\.${operation}\\.default`));
     }
   }
   t.is(cluster.batches.length, 0);

@@ -39,7 +39,7 @@ test('set members are sent as bodies', async (t) => {
   t.is((await ask('kv.members.set.tags')).body, '["red",{"base64":"/w=="}]');
   await ask('kv.remove.set.tags', 'red');
   t.is((await ask('kv.members.set.tags')).body, '[{"base64":"/w=="}]');
-  t.regex((await ask('kv.members.set.tags', 'red')).headers['Nats-Service-Error'] ?? '', /takes no body/);
+  t.regex((await ask('kv.members.set.tags', 'red')).headers['Nats-Service-Error'] ?? '', /the body must be empty/);
 });
 
 test('fields of maps are text, or base64', async (t) => {

@@ -126,15 +126,15 @@ test('JSON: conditions', async (t) => {
 test('JSON: the error for an invalid body says what is wrong', async (t) => {
   const { ask, cluster } = await startServiceFixture();
   const wrong: [body: string, message: RegExp][] = [
-    ['', /not JSON/],
-    ['[]', /not a JSON object/],
-    ['null', /not a JSON object/],
+    ['', /not valid JSON/],
+    ['[]', /must be a JSON object/],
+    ['null', /must be a JSON object/],
     ['{}', /"key" or "keyB64" is missing/],
-    ['{"key":5}', /"key" is not a string/],
+    ['{"key":5}', /"key" must be a string/],
     ['{"key":"a"}', /"value" or "valueB64" is missing/],
-    ['{"key":"a","keyB64":"YQ==","value":"x"}', /exclude each other/],
-    ['{"key":"a","valueB64":"%%"}', /not base64/],
-    ['{"key":"a","value":"x","ttlMs":-5}', /"ttlMs" is not a whole number/],
+    ['{"key":"a","keyB64":"YQ==","value":"x"}', /cannot be combined with/],
+    ['{"key":"a","valueB64":"%%"}', /not valid base64/],
+    ['{"key":"a","value":"x","ttlMs":-5}', /"ttlMs" must be an integer/],
     ['{"key":"a","value":"x","expectedrevision":5}', /unknown field "expectedrevision"/],
     ['{"key":"","value":"x"}', /at least one byte/],
   ];
@@ -150,7 +150,7 @@ test('a Content-Type that is not served is refused by name', async (t) => {
   const { ask } = await startServiceFixture();
   const { headers, body } = await ask('kv.get.default', 'x', { 'Content-Type': 'text/xml' });
   t.is(headers['Nats-Service-Error-Code'], '400');
-  t.regex(JSON.parse(body).error.message, /"text\/xml" is not served/);
+  t.regex(JSON.parse(body).error.message, /unsupported Content-Type "text\/xml"/);
 });
 
 test('scan gives pages that can be continued', async (t) => {

@@ -240,9 +240,9 @@ test('the labels of all buckets have at most 128 KiB, and need their feature lev
   );
   const full = aMap(1, [n1, n2, n3], { buckets, level: newestFeatureLevel });
   const create = { op: 'createBucket', name: 'more', description: 'x' } as const;
-  t.throws(() => createBucket(full, create), { message: /131072 bytes together/ });
+  t.throws(() => createBucket(full, create), { message: /131072 bytes in total/ });
   t.throws(() => configureBucket(full, { op: 'configureBucket', name: 'b0', metadata: { a: 'b' } }), {
-    message: /together/,
+    message: /in total/,
   });
   const freed = after(full, configureBucket(full, { op: 'configureBucket', name: 'b0', description: '' }));
   t.is(after(freed, createBucket(freed, create)).buckets.at(-1)?.description, 'x');

@@ -45,7 +45,7 @@ test('an invalid index definition is refused', (t) => {
   refused(() => createIndex(map, create('email', '$.email', 'carts')), 'BAD_REQUEST', /carts is leaderless/);
   refused(() => createIndex(map, create('email', '$.email', 'nowhere')), 'NOT_FOUND', /no bucket "nowhere"/);
   refused(() => createIndex(map, create('e=1', '$.email')), 'BAD_REQUEST', /is named with/);
-  refused(() => createIndex(map, create('email', 'email')), 'BAD_REQUEST', /no path/);
+  refused(() => createIndex(map, create('email', 'email')), 'BAD_REQUEST', /invalid index path/);
   refused(() => createIndex(first, create('email', '$.mail')), 'CONFLICT', /over \$\.email/);
   refused(() => createIndex({ ...map, level: 6 }, create('email', '$.email')), 'BAD_REQUEST', /feature level 7/);
   refused(() => dropIndex(first, drop('mail')), 'NOT_FOUND', /it has email/);

@@ -360,7 +360,7 @@ test('a disk that is much slower than the others is reported by name as a cluste
   const disk = { nodeId: n2, writeMs: 740, othersWriteMs: 3, isSlow: true };
   const { ask } = await start(still, undefined, [disk]);
   const answer = await ask({ op: 'view' });
-  const problems = ["n2: its disk takes 740 ms a write, the others' 3 ms"];
+  const problems = ['n2: its disk takes 740 ms per write, against 3 ms on the other nodes'];
   t.deepEqual('view' in answer ? answer.view.problems : answer, problems);
 });
 

@@ -48,8 +48,11 @@ test('a subject in the body stands for a key of the bucket that the request name
   const asked = { last_by_subj: '$KV.cities.paris' };
   t.is((await get('KV_cities', asked)).message?.data, Buffer.from('capital').toString('base64'));
   t.is((await get('KV_default', asked)).error?.err_code, 10037);
-  t.regex(String((await get('KV_cities', { last_by_subj: '$KV.cities.*' })).error?.description), /without wildcards/);
-  t.regex(String((await get('KV_cities', { seq: 1 })).error?.description), /leave the revision out/);
+  t.regex(
+    String((await get('KV_cities', { last_by_subj: '$KV.cities.*' })).error?.description),
+    /with wildcards requires an ordered bucket/,
+  );
+  t.regex(String((await get('KV_cities', { seq: 1 })).error?.description), /omit the revision/);
 });
 
 test('overload is refused in the form of the request, under the same limit as the public subjects', async (t) => {
@@ -97,8 +100,8 @@ test('errors and the account have the fields of nats-server, which the Python cl
   });
 });
 
-test('a stream setting that is not a number is refused', async (t) => {
+test('a stream setting that must be a number is refused', async (t) => {
   const { ask } = await start();
   const { body } = await ask('$JS.d.API.STREAM.CREATE.KV_cities', { max_msgs_per_subject: { toString: 0 } });
-  t.is(JSON.parse(body).error.description, 'max_msgs_per_subject is not a number');
+  t.is(JSON.parse(body).error.description, 'max_msgs_per_subject must be a number');
 });

@@ -122,11 +122,11 @@ test('an edit that contradicts itself, or its bucket, is refused with the reason
   const refusals: readonly (readonly [MergeKind, readonly EditPart[], RegExp])[] = [
     ['map', [part(Put, 'a', ['1']), part(Delete, 'a')], /changes field "a" twice/],
     ['map', [part(Add, 'a', ['1']), part(Enable, 'a')], /changes field "a" twice/],
-    ['map', [part(Delete, '')], /needs a field/],
-    ['map', [part(Increment, 'a', ['1.5'])], /whole number/],
-    ['set', [part(Add, '', ['x', 'y']), part(Remove, '', ['y'])], /both adds and removes member "y"/],
+    ['map', [part(Delete, '')], /requires a field/],
+    ['map', [part(Increment, 'a', ['1.5'])], /must be an integer/],
+    ['set', [part(Add, '', ['x', 'y']), part(Remove, '', ['y'])], /cannot both add and remove member "y"/],
     ['set', [part(Delete, '')], /add and remove/],
-    ['counter', [], /for sets and maps/],
+    ['counter', [], /requires a bucket of sets or maps/],
   ];
   for (const [merge, parts, message] of refusals)
     t.throws(() => new Key(merge).edit(parts), { code: 'BAD_REQUEST', message });

@@ -62,7 +62,7 @@ test('a small write to a large key is refused while memory is full, a delete is 
     );
   t.deepEqual(delays(), ['no space for 250000', undefined]);
   store.pendingWriteBytes = 11;
-  t.deepEqual(delays(), Array(2).fill('the store is behind with its writes'));
+  t.deepEqual(delays(), Array(2).fill('the disk of this node is not keeping up with writes; retry later'));
 });
 
 test('uncached keys wait for a turn only while the engine returns one large object after another', (t) => {

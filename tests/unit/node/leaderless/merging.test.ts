@@ -172,7 +172,7 @@ test('update batches, clocks and response contexts round-trip, and truncated one
       t.deepEqual(encodeCausalContext(decodeCausalContext(context, key), key), context);
       checkDamage(t, context, 'BAD_REQUEST', (from) => decodeCausalContext(from, key), change);
       t.throws(() => decodeCausalContext(context, { ...key, key: Buffer.from('other') }), {
-        message: /answer about this key/,
+        message: /invalid causal context for this key/,
       });
     }),
     { numRuns: 60 },

@@ -151,7 +151,10 @@ test('siblings: the same value written twice is one, and can be touched', (t) =>
   t.is(a.view().expiresAtMs > 0, true);
   b.do(Put, 'other');
   meet(a, b);
-  t.regex(a.refusal(Touch, '', { expiresAtMs: nowMs + 50 }) ?? '', /^CONFLICT: 2 values stand side by side/);
+  t.regex(
+    a.refusal(Touch, '', { expiresAtMs: nowMs + 50 }) ?? '',
+    /^CONFLICT: cannot change the TTL of a key with 2 siblings/,
+  );
   t.false(new Side('siblings', 1).do(Touch).wasThere);
 });
 
@@ -163,7 +166,10 @@ test('siblings: their number and their total size are limited', (t) => {
   a.do(Put, 'settled');
   t.is(a.get(), 'settled');
   t.regex(a.refusal(Put, 'x'.repeat(200), { maxBytes: 100 }) ?? '', /^TOO_LARGE/);
-  t.regex(a.refusal(Put, 'x'.repeat(60), { maxBytes: 100, context }) ?? '', /^CONFLICT: more than 100 bytes/);
+  t.regex(
+    a.refusal(Put, 'x'.repeat(60), { maxBytes: 100, context }) ?? '',
+    /^CONFLICT: the siblings of the key would exceed 100 bytes/,
+  );
 });
 
 test('newest: the later write wins, a deletion as well', (t) => {
@@ -198,7 +204,7 @@ test("newest: a writer that has seen a value writes a newer one, whatever its no
   const madeUp = { ...b.context, newestUs: (nowMs + 400 * 86_400_000) * 1000 };
   t.is(
     a.refusal(Put, 'x', { context: madeUp }),
-    'BAD_REQUEST: the context tells of a value that was written 34560000 s from now',
+    'BAD_REQUEST: the causal context has a timestamp 34560000 s in the future; read the key again, and check the clocks of the nodes',
   );
 });
 
@@ -216,7 +222,7 @@ test('counter: a deletion removes the increments it saw, and concurrent ones sta
   b.do(Delete, '', { context });
   meet(a, b);
   t.deepEqual([a.get(), b.get()], ['5', '5']);
-  t.regex(a.refusal(Increment, String(Number.MAX_SAFE_INTEGER)) ?? '', /within 2\^53/);
+  t.regex(a.refusal(Increment, String(Number.MAX_SAFE_INTEGER)) ?? '', /outside the range from -2\^53 to 2\^53/);
   t.regex(a.refusal(Put, '1') ?? '', /kind counter takes incr and del/);
 });
 
@@ -273,12 +279,9 @@ test('map: a field keeps the type of its first write until it is put or deleted'
   meet(a, b);
   t.is(b.get(), undefined);
   t.regex(a.refusal(Put, 'x') ?? '', /each with a field/);
-  t.regex(a.refusal(Put, 'x', { field: '\xff' }) ?? '', /text in UTF-8/);
+  t.regex(a.refusal(Put, 'x', { field: '\xff' }) ?? '', /must be valid UTF-8/);
   t.regex(a.refusal(Put, 'x', { field: 'f'.repeat(1025) }) ?? '', /at most 1024 bytes/);
-  t.regex(
-    new Side('set', 1).refusal(Add, 'x', { field: 'f' }) ?? '',
-    /only a leaderless bucket of kind map has fields/,
-  );
+  t.regex(new Side('set', 1).refusal(Add, 'x', { field: 'f' }) ?? '', /a field requires a bucket of maps/);
 });
 
 test('pitfall 41: a tombstone stays until every node has reported that no older write can arrive', (t) => {

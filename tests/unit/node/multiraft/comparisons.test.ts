@@ -183,5 +183,5 @@ test('a cluster at an older level gets no digest entries, and the admin command 
   await run(30 * hourMs, 60_000);
   t.is(times.size, 0);
   t.deepEqual(comparisons.tell([]), { comparisons: [], underWay: [] });
-  t.throws(() => comparisons.tell([shardId(1)]), { message: /from feature level 5 on; this cluster has 4/ });
+  t.throws(() => comparisons.tell([shardId(1)]), { message: /requires feature level 5, but the cluster has 4/ });
 });

@@ -37,22 +37,22 @@ test('a step has ascending versions within its range, and nothing else for their
     undefined,
   );
   for (const [thenDo, fault] of [
-    [[version(3)], /their range last/],
+    [[version(3)], /end with its range/],
     [[version(2), range(7)], /revision/],
     [[version(5), version(3), range(7)], /revision/],
-    [[version(8), range(7)], /a range has its versions/],
+    [[version(8), range(7)], /its range must include all its versions/],
     [[range(2 ** 47)], /below 2\^47/],
-    [[version(3), range(7, true)], /the last range has no versions/],
+    [[version(3), range(7, true)], /which carries no versions/],
     [[range(7), range(7)], /one range/],
-    [[version(3, 6), range(7)], /in no other way/],
-    [[operation(OperationKind.Put, emptyBytes), range(7)], /in no other way/],
-    [[operation(OperationKind.Trim, emptyBytes), range(7)], /a trim has a revision/],
-    [[operation(OperationKind.Replay, encodeSkip(4)), range(7)], /skips revisions only with its range/],
+    [[version(3, 6), range(7)], /cannot write to that bucket otherwise/],
+    [[operation(OperationKind.Put, emptyBytes), range(7)], /cannot write to that bucket otherwise/],
+    [[operation(OperationKind.Trim, emptyBytes), range(7)], /trimming history requires a revision/],
+    [[operation(OperationKind.Replay, encodeSkip(4)), range(7)], /only its range can skip revisions/],
     [[{ ...version(3), maxVersions: 65 }, range(7)], /at most 64 versions/],
   ] as const) {
     t.regex(faultOf(thenDo) ?? '', fault);
   }
   const { mirror: _, ...promoted } = mirror;
-  t.regex(faultOf([range(7)], promoted) ?? '', /is no ordered mirror/);
+  t.regex(faultOf([range(7)], promoted) ?? '', /is not an ordered mirror/);
   t.regex(faultOf([range(7)], mirror, StepKind.Prepare) ?? '', /in one shard/);
 });

@@ -23,7 +23,7 @@ test('a lock of a replaced bucket is given to no other client until its lease ha
   const apply = (...commands: readonly CommandSpec[]) => fixture.apply({ featureLevel: newestFeatureLevel, commands });
   const why = (...put: Parameters<typeof leasedPut>) =>
     new LeaseRules(fixture.store).whyWaits(theShard, leasedPut(...put), successor)?.message;
-  t.regex(why('{other}/lock/b2') ?? '', /replaced a moment ago/, 'a grant in the old bucket may be on its way');
+  t.regex(why('{other}/lock/b2') ?? '', /was just replaced/, 'a grant in the old bucket may be on its way');
   await apply(
     { kind: CommandKind.GrantLease, key: held, expiresAtMs: 6000 },
     { key: held, value: '{}', lease: [held, 1] },

@@ -38,6 +38,21 @@ test('a newer map replaces the local one entirely, an older or equal one changes
   t.deepEqual(maps.shard(shardId(1))?.leaving, [n4]);
 });
 
+test('the error for a map of another cluster names what differs', (t) => {
+  const otherArc = shards.map((shard, at) => (at === 1 ? { ...shard, arcStart: shard.arcStart + 1 } : shard));
+  const cases: readonly (readonly [Partial<ClusterMap>, string])[] = [
+    [{ cluster: 'other' }, `does not match cluster other: the node belongs to cluster ${map.cluster}.`],
+    [{ shards: otherArc }, ': its shards own other ranges of the ring.'],
+    [{ shards: shards.slice(1) }, ': the number of shards is 4 on the node and 3 in the cluster.'],
+    [{ buckets: [] }, ': the node knows buckets, or removals of buckets, that the cluster does not.'],
+    [{ raft: { ...map.raft, leaseMs: 7 } }, `: raft.leaseMs is ${map.raft.leaseMs} on the node and 7 in the cluster.`],
+  ];
+  for (const [change, text] of cases) {
+    const adopt = () => new LocalMap(map).adopt({ ...map, epoch: 4, ...change });
+    t.throws(adopt, { code: 'CONFIG', message: (message) => message.includes(text) }, text);
+  }
+});
+
 test('a map of another cluster, other shards, arcs or times, or without a known bucket, is CONFIG, and changes nothing', (t) => {
   const otherArc = shards.map((shard, at) => (at === 1 ? { ...shard, arcStart: shard.arcStart + 1 } : shard));
   const wrong: readonly Partial<ClusterMap>[] = [

@@ -52,33 +52,33 @@ test('a page has whole records within the limits, and no options', (t) => {
     [{ ...valid, value: valid.value.subarray(0, -1) }, /malformed/],
     [{ ...valid, value: Buffer.concat([valid.value, Buffer.of(0)]) }, /malformed/],
     [{ ...valid, value: Buffer.alloc(0) }, /malformed/],
-    [{ ...valid, key: Buffer.from('b') }, /its first key/],
-    [{ ...valid, condition: ConditionKind.Absent }, /no condition/],
-    [{ ...valid, keepsTtl: true }, /kept TTL/],
+    [{ ...valid, key: Buffer.from('b') }, /the first of its keys/],
+    [{ ...valid, condition: ConditionKind.Absent }, /cannot have a condition/],
+    [{ ...valid, keepsTtl: true }, /keepTtl/],
     [{ ...valid, clientId: Buffer.alloc(8) }, /request id/],
     [pageOf([record('')]), /key 2/],
     [pageOf([record('k'.repeat(21))]), /key 2/],
     [pageOf([record(orderedPrefix(1))]), /key 2/],
-    [pageOf([record('b', maxKeyPageBytes)], true), /a page has at most \d+ bytes/],
-    [pageOf(Array.from({ length: maxPageRecords }, (_, at) => record(`${at}`))), /at most 1024 records/],
-    [{ ...restored, ttlMs: 1 }, /no TTL/],
-    [{ ...restored, expectedRevision: 4 }, /above the floor/],
+    [pageOf([record('b', maxKeyPageBytes)], true), /a bulk write can have at most \d+ bytes/],
+    [pageOf(Array.from({ length: maxPageRecords }, (_, at) => record(`${at}`))), /at most 1024 keys/],
+    [{ ...restored, ttlMs: 1 }, /cannot have a TTL/],
+    [{ ...restored, expectedRevision: 4 }, /above the declared maximum/],
     [{ ...restored, expectedRevision: 2 ** 47 }, /below 2\^47/],
   ] as const) {
     t.regex(faultOf(page) ?? '', fault);
   }
   t.is(misfitOf(valid), undefined);
   t.regex(misfitOf(pageOf([record('b', 101)])) ?? '', /at most 100 bytes/);
-  t.regex(misfitOf(valid, { maxValueBytes: 99 }) ?? '', /too large for the bucket/);
+  t.regex(misfitOf(valid, { maxValueBytes: 99 }) ?? '', /exceeds the maximum value size of the bucket/);
 });
 
 test('only a restore sends pages to a bucket whose puts need old values', (t) => {
   for (const settings of [{ history: 2 }, { maxBytes: 1000 }, { indexes: [{}] }]) {
-    t.is(misfitOf(pageOf([]), settings), 'bucket b takes no pages of puts');
+    t.is(misfitOf(pageOf([]), settings), 'bucket b does not support bulk puts; write the keys one by one');
     t.is(faultOf(pageOf([], true), settings), undefined);
   }
   for (const settings of [{ ringTag: 1 }, { merging: {} }, { mirror: {} }])
-    t.is(faultOf(pageOf([], true), settings), 'bucket b takes no pages');
+    t.is(faultOf(pageOf([], true), settings), 'bucket b does not support bulk writes; write the keys one by one');
 });
 
 test('a quorum read learns of every key of an unapplied page', (t) => {

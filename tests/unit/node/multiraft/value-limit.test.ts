@@ -27,19 +27,19 @@ test('the limit follows the setting, the feature level and max_payload', (t) => 
     [node(15, 2 * mebibyte, 100), 100],
   ] as const) {
     t.is(faultOfValueSize(parts, limit, bucket), undefined);
-    t.regex(faultOfValueSize(parts, limit + 1, bucket) ?? '', new RegExp(`^a value has at most ${limit} bytes`));
+    t.regex(faultOfValueSize(parts, limit + 1, bucket) ?? '', new RegExp(`^a value can have at most ${limit} bytes`));
     t.is(appendLimitOf(parts, bucket), limit);
   }
 });
 
 test('a refusal names only what would help', (t) => {
-  const payload = "needs a max_payload of 2097152 on every nats-server (this node's has 1048576)";
-  const level = 'needs feature level 15 (the cluster has 14)';
-  const start = 'a value has at most 524288 bytes; one of 1000000';
+  const payload = 'needs a max_payload of 2097152 on every nats-server (the server of this node has 1048576)';
+  const level = 'requires feature level 15 (the cluster has 14)';
+  const start = 'a value can have at most 524288 bytes; a value of 1000000 bytes';
   t.is(faultOfValueSize(node(15, mebibyte), 1_000_000, bucket), `${start} ${payload}`);
   t.is(faultOfValueSize(node(14, 2 * mebibyte), 1_000_000, bucket), `${start} ${level}`);
   t.is(faultOfValueSize(node(14, mebibyte), 1_000_000, bucket), `${start} ${level}, and ${payload}`);
-  t.is(faultOfValueSize(node(15, mebibyte, 1000), 1_000_000, bucket), 'a value has at most 1000 bytes');
+  t.is(faultOfValueSize(node(15, mebibyte, 1000), 1_000_000, bucket), 'a value can have at most 1000 bytes');
   const leaderless = { ...bucket, merging: {} } as MapBucket;
   t.regex(faultOfValueSize(node(15, mebibyte), 1_000_000, leaderless) ?? '', /max_payload of 4001152 /);
 });
@@ -59,6 +59,6 @@ test('a restore brings a large value only into a cluster that can hold it, whate
   t.is(faultOfRestoredSize(node(15, 2 * mebibyte, 100), restored(mebibyte)), undefined);
   t.is(faultOfRestoredSize(node(14, mebibyte), restored(900_000)), undefined);
   t.is(faultOfRestoredSize(node(14, mebibyte), restored(450_000, 450_000)), undefined);
-  t.regex(faultOfRestoredSize(node(14, 2 * mebibyte), restored(900_001)) ?? '', /needs feature level 15/);
+  t.regex(faultOfRestoredSize(node(14, 2 * mebibyte), restored(900_001)) ?? '', /requires feature level 15/);
   t.regex(faultOfRestoredSize(node(15, mebibyte), restored(900_001)) ?? '', /max_payload of 2097152/);
 });

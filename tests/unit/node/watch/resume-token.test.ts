@@ -47,7 +47,7 @@ test('a position round-trips through its token', (t) => {
 
 test('any malformed token is BAD_REQUEST', (t) => {
   for (const text of ['', 'a b', 'Ä', 'AQ', 'AQEB', 'AwAA', `${encodePlace(ofNothing)}AA`]) {
-    t.throws(() => decodePlace(text), { code: 'BAD_REQUEST', message: /^"since" is no token of a watch/ }, text);
+    t.throws(() => decodePlace(text), { code: 'BAD_REQUEST', message: /^invalid resume token: / }, text);
   }
   t.notThrows(() =>
     fc.assert(

@@ -97,7 +97,7 @@ test('conditions are parsed from text', (t) => {
   };
   for (const [text, conditions] of Object.entries(written))
     t.deepEqual(parseCondition(text), { index: 'f', conditions }, text);
-  t.throws(() => parseCondition('=5'), { message: /no condition/ });
+  t.throws(() => parseCondition('=5'), { message: /invalid condition/ });
 });
 
 test('conditions from programs are validated field by field', (t) => {
@@ -127,7 +127,7 @@ test('an operator of another query language is understood or refused, and never 
   t.deepEqual(parseCondition('tag=<b>').conditions, { eq: '<b>' });
   t.deepEqual(parseCondition('tag="=x"').conditions, { eq: '=x' });
   for (const text of ['age<>18', 'age!=18', 'age=>18', 'age=<18', 'age===18', 'age>=', 'age<']) {
-    t.throws(() => parseCondition(text), { code: 'BAD_REQUEST', message: /is no condition/ }, text);
+    t.throws(() => parseCondition(text), { code: 'BAD_REQUEST', message: /invalid condition/ }, text);
   }
 });
 
@@ -146,7 +146,7 @@ test('an undefined or opaque value does not match everything', (t) => {
   for (const token of [...noConditions, { eq: undefined }, { eq: undefined, lte: undefined }, { gte: /a/ }]) {
     t.throws(() => parseWhere({ token }), { code: 'BAD_REQUEST' }, String(token));
   }
-  t.throws(() => parseWhere({ token: undefined }), { message: /^token is asked for undefined, which is no condition/ });
+  t.throws(() => parseWhere({ token: undefined }), { message: /^invalid condition for index token: undefined;/ });
   t.deepEqual(parseWhere({ age: { gte: 18, lte: undefined } }).conditions, { gte: 18 });
   t.deepEqual(parseWhere({ age: Object.create({ gte: 18 }) }).conditions, { gte: 18 });
   t.deepEqual(parseWhere({ age: Object.create(null) }).conditions, {});
@@ -162,6 +162,6 @@ test('paths lead to values, elements of lists and parts of keys', (t) => {
   t.deepEqual(found('key:2'), [entryOf('anna')]);
   for (const on of ['$.none', '$.nowhere', '$.a.b', '$.list.sku', 'key:4', '$']) t.deepEqual(found(on), [], on);
   for (const on of ['email', '$email', '$.', '$.a[', 'key:0', 'key:x', `$.${'a'.repeat(300)}`]) {
-    t.throws(() => parseSource(on), { message: /no path/ }, on);
+    t.throws(() => parseSource(on), { message: /invalid index path/ }, on);
   }
 });

@@ -63,7 +63,7 @@ test('a disk that is much slower than the others is named, with both times', asy
   const diskSpeed = { writeMs: 740, othersWriteMs: 3, isSlow: true };
   const client = clusterTelling(first(), second({ diskSpeed }), 'down');
   const text = (await kvctl(['node', 'ls'], { client })).out.toString();
-  t.regex(text, /^warning: n2: its disk takes 740 ms a write, the others' 3 ms$/m);
+  t.regex(text, /^warning: n2: its disk takes 740 ms per write, against 3 ms on the other nodes$/m);
 });
 
 test('two nodes that disagree about a third indicate a one-way link', async (t) => {

@@ -98,8 +98,8 @@ t.test('a mirror has the versions of its source, and a JetStream client goes on 
 
   const copy = await oslo.open('config');
   t.same((await copy.get('a'))?.created, (await source.get('a'))?.created);
-  await t.rejects(copy.put('a', 'mine'), /follows bucket config/);
-  await t.rejects(oslo.purge('config', 'a'), /follows bucket config/);
+  await t.rejects(copy.put('a', 'mine'), /read-only mirror of bucket config/);
+  await t.rejects(oslo.purge('config', 'a'), /read-only mirror of bucket config/);
   await until('consumers are served', () => oslo.cluster.logOf('n1').includes('JetStream consumers are served'));
   const watch = (await copy.watch({ resumeFromRevision: 6 }))[Symbol.asyncIterator]();
   const next = async (): Promise<string> => {

@@ -180,7 +180,7 @@ t.test('the headers for markers are honoured or refused by name', async (t) => {
   const drop = { ...markers, 'Ringraft-Drop-Below': '99' };
   await (await kvm.open('default')).put('x.a', 'stays');
   for (const [subject, given, message] of [
-    ['del.default', drop, /bucket default is not ordered/],
+    ['del.default', drop, /and default is not ordered/],
     ['del.same', { 'Ringraft-Drop-Below': '99' }, /Drop-Below must be a revision, and requires del with/],
     ['del.same', { ...drop, 'Ringraft-Drop-Below': 'all' }, /Drop-Below is a revision/],
     [
@@ -191,7 +191,7 @@ t.test('the headers for markers are honoured or refused by name', async (t) => {
     ['del.same', { 'Ringraft-Markers': 'transient' }, /must be true, or transient for a purge/],
     ['del.same', { 'Ringraft-Marker-Ttl': '5' }, /must be true, or transient for a purge/],
     ['del.same', { ...markers, 'Ringraft-Marker-Ttl': '5' }, /requires Ringraft-Markers: transient/],
-    ['get.same', { ...markers, 'Kv-Consistency': 'one' }, /Kv-Consistency cannot go with/],
+    ['get.same', { ...markers, 'Kv-Consistency': 'one' }, /Kv-Consistency cannot be combined with/],
     ['incr.same', markers, /is only valid for get, put and del/],
   ] as const) {
     const sent = headers();

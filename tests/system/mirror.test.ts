@@ -38,7 +38,7 @@ t.test('a mirror follows, survives its node, and is complete when promoted', asy
 
   const refused = await target.put('orders', 'mine', '1').catch((error) => error);
   t.match(refused, { code: 'BAD_REQUEST', happened: 'no' });
-  t.match(refused.message, /follows bucket default of paris/);
+  t.match(refused.message, /read-only mirror of bucket default of paris/);
   const work = { do: [{ op: 'put', key: 'mine', value: '1' }] } as const;
   t.match(await target.transact('orders', work).catch((error) => error), { code: 'BAD_REQUEST' });
 

@@ -230,7 +230,7 @@ export const featureCases: LimitCases = {
       const { context } = await p.json<{ context: string }>(p.subject('put'), { key: 'k', value: 'first' });
       const count = p.stated(64);
       for (let at = 0; at < count; at++) await p.done(p.subject('put'), { key: 'k', value: `${at}`, context });
-      await p.refused('CONFLICT', /64 values/, [p.subject('put'), { key: 'k', value: 'last', context }]);
+      await p.refused('CONFLICT', /64 siblings/, [p.subject('put'), { key: 'k', value: 'last', context }]);
     },
   },
   "name of a map's field": {

@@ -110,7 +110,7 @@ test('misspelt and inapplicable options are refused', async (t) => {
     (await ask(subject, 'v', headers)).headers['Nats-Service-Error'] ?? '';
   t.regex(
     await refusal('kv.put.siblings.k', { 'Kv-Contxt': 'MQ' }),
-    /unknown header "Kv-Contxt"; known here: .*Kv-Context/,
+    /unknown header "Kv-Contxt"; valid headers: .*Kv-Context/,
   );
   t.regex(await refusal('kv.put.siblings.k', { 'Kv-Expected-Revision': '3' }), /leaderless/);
   t.regex(await refusal('kv.put.siblings.k', { 'Kv-Request-Id': 'once' }), /leaderless/);

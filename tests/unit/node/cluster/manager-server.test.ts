@@ -104,7 +104,7 @@ test('a malformed request is BAD_REQUEST, and the error says what is wrong', asy
     t.is(codeOf(await askRaw(payload)), 'BAD_REQUEST', payload);
   }
   for (const op of ['toString', 'constructor', '__proto__', 'View', 'views'])
-    t.regex(messageOf(await ask({ op })), /unknown operation .*there are report, view/, op);
+    t.regex(messageOf(await ask({ op })), /unknown operation .*must be one of report, view/, op);
   t.regex(messageOf(await ask({ op: 'drain', node: 'n2', nodes: ['n3'] })), /drain takes no field "nodes"/);
 });
 

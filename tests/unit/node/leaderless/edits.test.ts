@@ -120,8 +120,8 @@ test('an edit with one change that does not fit changes nothing', (t) => {
 
 test('an edit that contradicts itself, or its bucket, is refused with the reason', (t) => {
   const refusals: readonly (readonly [MergeKind, readonly EditPart[], RegExp])[] = [
-    ['map', [part(Put, 'a', ['1']), part(Delete, 'a')], /changes field "a" twice/],
-    ['map', [part(Add, 'a', ['1']), part(Enable, 'a')], /changes field "a" twice/],
+    ['map', [part(Put, 'a', ['1']), part(Delete, 'a')], /cannot change field "a" twice/],
+    ['map', [part(Add, 'a', ['1']), part(Enable, 'a')], /cannot change field "a" twice/],
     ['map', [part(Delete, '')], /requires a field/],
     ['map', [part(Increment, 'a', ['1.5'])], /must be an integer/],
     ['set', [part(Add, '', ['x', 'y']), part(Remove, '', ['y'])], /cannot both add and remove member "y"/],

@@ -162,7 +162,7 @@ test('siblings: their number and their total size are limited', (t) => {
   const [a, b] = sides('siblings');
   const { context } = b;
   for (let at = 0; at < 64; at++) a.do(Put, `${at}`, { context });
-  t.regex(a.refusal(Put, 'one more', { context }) ?? '', /^CONFLICT: 64 values/);
+  t.regex(a.refusal(Put, 'one more', { context }) ?? '', /^CONFLICT: the key has reached the limit of 64 siblings/);
   a.do(Put, 'settled');
   t.is(a.get(), 'settled');
   t.regex(a.refusal(Put, 'x'.repeat(200), { maxBytes: 100 }) ?? '', /^TOO_LARGE/);
@@ -223,7 +223,7 @@ test('counter: a deletion removes the increments it saw, and concurrent ones sta
   meet(a, b);
   t.deepEqual([a.get(), b.get()], ['5', '5']);
   t.regex(a.refusal(Increment, String(Number.MAX_SAFE_INTEGER)) ?? '', /outside the range from -2\^53 to 2\^53/);
-  t.regex(a.refusal(Put, '1') ?? '', /kind counter takes incr and del/);
+  t.regex(a.refusal(Put, '1') ?? '', /merge setting counter supports only these writes: incr and del/);
 });
 
 test('set: members may be binary, and may expire', (t) => {

@@ -14,17 +14,18 @@ import { prefixArgument, prefixOf, withPrefix } from '../parts/prefix.js';
 import { warnOfPattern } from '../parts/prefix-hints.js';
 import { shownKey } from '../parts/shown.js';
 import { SinceFile } from '../parts/since-file.js';
+import { changesAfterRevision } from '../parts/watch-start.js';
 
 function watchedKeys(context: Context, args: Arguments): Omit<Watched, 'bucket'> {
   const { prefix } = prefixOf(context, args);
   const key = optionalText(args, 'key');
   const filter = filterOf(args);
   if (filter !== undefined && key !== undefined)
-    throw new RingraftError('BAD_REQUEST', 'give --filter, or --key, not both');
+    throw new RingraftError('BAD_REQUEST', '--filter cannot be combined with --key. Use one of them');
   if (filter !== undefined) return { prefix: filter.narrowed(prefix), isExact: false, filter: filter.text };
   if (key === undefined) return { prefix: prefix ?? Buffer.alloc(0), isExact: false };
   if (prefix === undefined) return { prefix: context.key(key), isExact: true };
-  throw new RingraftError('BAD_REQUEST', 'give a prefix, or --key, not both');
+  throw new RingraftError('BAD_REQUEST', '--key cannot be combined with a prefix. Use one of them');
 }
 
 /** Runs the `--exec` command for each change in order. Returns the exit code of the first failure, or 0. */
@@ -38,7 +39,9 @@ async function execForChanges(
     if (code === exitCodes.ok) continue;
     const what = change === undefined ? 'reset' : `${change.op} ${inOneLine(context.keyText(change.key))}`;
     if (!context.signal.aborted) {
-      context.io.err.write(`kvctl: stopped: the command ended with exit code ${code} for ${what}\n`);
+      context.io.err.write(
+        `kvctl: the watch stopped, because the --exec command exited with code ${code} for ${what}\n`,
+      );
     }
     return code;
   }
@@ -56,7 +59,9 @@ function warnOfLostBytes(context: Context, { changes }: ChangePage): void {
     const isKeyLost = keyEncoding === 'utf8' && !isUtf8(key);
     if (!isKeyLost && (valueEncoding !== 'utf8' || value === undefined || isUtf8(value))) continue;
     const what = `${isKeyLost ? 'key' : 'the value of'} ${inOneLine(shownKey(context, key))}`;
-    context.io.err.write(`kvctl: ${what} is not UTF-8, and is printed with replacements; -o json keeps its bytes\n`);
+    context.io.err.write(
+      `kvctl: ${what} is not UTF-8, and is printed with replacement characters. Use -o json for the exact bytes\n`,
+    );
   }
 }
 
@@ -70,8 +75,13 @@ async function run(context: Context, args: Arguments): Promise<number> {
   warnOfPattern(context, args);
   await warnIfBucket(context, prefixArgument(args) ?? '', 'a prefix');
   let isCaughtUp = false;
-  const position = new WatchPosition((await file?.read()) ?? start);
-  for await (const received of context.changes(keys, position.nodeToken)) {
+  const saved = await file?.read();
+  const position = new WatchPosition(saved ?? start);
+  const isAfterRevision = saved === undefined && start !== undefined;
+  const pages = isAfterRevision
+    ? changesAfterRevision(context, keys, start)
+    : context.changes(keys, position.nodeToken);
+  for await (const received of pages) {
     const changes = position.enter(received);
     const { reset } = position;
     const isReset = reset !== undefined;

@@ -9,12 +9,11 @@ import { shownKey, shownRevision, shownValue } from './shown.js';
 /** `caughtUp` means that all existing keys have been sent. `reset` means that all keys will be sent again. */
 export type Sign = 'caughtUp' | 'reset';
 
-const caughtUpWords = 'that is all there is; changes follow, until Ctrl-C';
+const caughtUpWords = 'up to date; watching for changes until Ctrl-C';
 const resetCauses: Readonly<Record<ResetReason, string>> = {
-  expired: 'nobody remembers what was removed since',
-  replaced: 'the bucket was removed, and another one has its name',
-  diverged:
-    'the cluster does not have the history that was watched: it is another cluster, or was restored or rolled back',
+  expired: 'the cluster no longer knows which keys were deleted since the last position of this watch',
+  replaced: 'the bucket was replaced by another one of the same name',
+  diverged: 'the cluster was replaced, restored or rolled back',
 };
 
 const opWidth = 'expire'.length;
@@ -49,7 +48,7 @@ function textLine(context: Context, change: WatchedChange, value: Buffer): strin
 /** With JSON output, returns the event as a line. Otherwise writes a message to stderr and returns an empty string. */
 export function reportWatchEvent({ io, args }: Context, sign: Sign, reason?: ResetReason): string {
   if (args.output === 'json') return jsonLine({ op: sign, ...(reason && { reason }) });
-  const resetWords = `${resetCauses[reason ?? 'expired']}: forget what was told before, everything comes anew`;
+  const resetWords = `${resetCauses[reason ?? 'expired']}. The watch was reset: discard its earlier output, because all keys are listed again`;
   io.err.write(`kvctl: ${sign === 'reset' ? resetWords : caughtUpWords}\n`);
   return '';
 }

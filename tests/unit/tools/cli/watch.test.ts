@@ -57,14 +57,14 @@ test('text output is one line per change, without control sequences; Ctrl-C give
     out.split('\n').map((line) => line.replace(/^\d\d:\d\d:\d\d/, 'T')),
     ['T  put     a  5  1', 'T  put     b  6  x y\\x1b[31m', 'T  del     a  7', 'T  expire  b\\n  8', ''],
   );
-  t.is(err, 'kvctl: that is all there is; changes follow, until Ctrl-C\n');
+  t.is(err, 'kvctl: up to date; watching for changes until Ctrl-C\n');
 });
 
 test('raw output continues after bytes that are not UTF-8, and a warning names the key', async (t) => {
   const changes = [put('a', Buffer.of(0xff), 1), { ...put('', '2', 2), key: Buffer.of(0xfe) }, put('c', '3', 3)];
   const { out, err } = await watched(['-o', 'raw'], [page('t1', changes)]);
   t.is(out, 'put\ta\t\ufffd\nput\t\ufffd\t2\nput\tc\t3\n');
-  t.regex(err, /^kvctl: the value of a is not UTF-8.*\nkvctl: key 0xfe is not UTF-8.*\nkvctl: that is all/);
+  t.regex(err, /^kvctl: the value of a is not UTF-8.*\nkvctl: key 0xfe is not UTF-8.*\nkvctl: up to date/);
 });
 
 test('JSON output is one object per line, including the markers', async (t) => {
@@ -143,7 +143,7 @@ test('a command that fails stops the watch with its exit code, and its change is
   const { code, err, out } = await watched(argv, pages, { env });
   t.is(code, 7);
   t.is(out, 'a\nb\n');
-  t.regex(err, /the command ended with exit code 7 for put b/);
+  t.regex(err, /the --exec command exited with code 7 for put b/);
   t.is(readFileSync(file, 'utf8'), 't1\n');
   t.is((await watched(['--exec', 'kill -9 $$'], pages, { env })).code, 137);
 });

@@ -74,6 +74,11 @@ test('create and config send the settings that were given, in the units of the m
   t.deepEqual(orders(off), [{ op: 'configureBucket', name: 'sessions', ttlMs: 0, maxValueBytes: 0, cacheShare: 0 }]);
 });
 
+test('at a terminal, create says plainly what it did', async (t) => {
+  const { out } = await kvctl(['bucket', 'create', 'sessions', '--cluster', 'test'], { client: client(), isTTY: true });
+  t.is(out.toString(), 'created bucket sessions\n');
+});
+
 test('changes are announced on request, and the output shows where', async (t) => {
   const loud = aBucket({ id: bucketId(4), name: 'loud', announce: true });
   const fake = client({ done: true, epoch: 10, bucket: loud });
@@ -148,7 +153,7 @@ test('creating a leaderless bucket warns when a single nats-server limits it', a
     const fake = Object.assign(client({ done: true, epoch: 10, bucket: created }), { hasSingleServer });
     return (await bucket(['create', created.name], fake)).err;
   };
-  t.regex(await told(carts, true), /^kvctl: there is one nats-server: .+\n$/);
+  t.regex(await told(carts, true), /^kvctl: this cluster has only one nats-server, .+\n$/);
   t.is(await told(carts, false), '');
   t.is(await told(sessions, true), '');
 });

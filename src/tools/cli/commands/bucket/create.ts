@@ -5,8 +5,8 @@ import { type Command, flag, text } from '../../frame/command.js';
 import { nameArgument, settingOptions, settingsGiven, typedSettings } from '../../parts/bucket-settings.js';
 
 const singleServerWords =
-  'kvctl: there is one nats-server: a client that cannot reach it can neither read nor write. ' +
-  'With one beside each node, a client needs to reach only one live node\n';
+  'kvctl: this cluster has only one nats-server, so a client that cannot reach it can neither read nor write. ' +
+  'To keep leaderless buckets available during a partition, run a nats-server beside each node\n';
 
 export const create: Command = {
   command: 'create <name>',
@@ -40,7 +40,11 @@ export const create: Command = {
       ensured ?? (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs));
     const created = ensured && { created: ensured.isCreated };
     const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket), ...created };
-    const line = `bucket ${name} ${ensured?.isCreated === false ? 'exists already and ' : ''}has id ${bucket.id} (epoch ${epoch})\n`;
+    const existed = ensured?.isCreated === false;
+    const forPeople = existed ? `bucket ${name} already exists\n` : `created bucket ${name}\n`;
+    // Scripts may read the id and the epoch from this line, so its form is fixed.
+    const forScripts = `bucket ${name} ${existed ? 'exists already and ' : ''}has id ${bucket.id} (epoch ${epoch})\n`;
+    const line = io.out.isTTY === true ? forPeople : forScripts;
     const isText = context.args.output !== 'json';
     await write(io.out, isText ? line : json(data));
     if (bucket.mode === 'leaderless' && client.hasSingleServer && isText) io.err.write(singleServerWords);

@@ -70,7 +70,7 @@ t.test('split: the minority is silent, its broker answers no linearizable read, 
   });
   const closed = new Promise<number | null>((resolve) => script.on('close', resolve));
   await Promise.race([said, closed]);
-  t.match(out, /split-1: split n1 \| n2,n3\nseen: {2}no message passes any more: nats-n1 -> nats-n2/);
+  t.match(out, /split-1: split n1 \| n2,n3\nseen: {2}messages are blocked: nats-n1 -> nats-n2/);
   // A probe also misses open links if a process stalls.
   const cutLinks = await until('the majority hears itself', async () => {
     const links = await silent();
@@ -136,11 +136,14 @@ t.test('faults that were left active are listed, and heal ends them', async (t) 
   );
   t.match((await kvctl('fault', 'heal')).stdout.toString(), /healed clock-jump-1, one-way-1/);
   await untilWhole();
-  t.match((await kvctl('fault', 'ls')).stderr, /no fault is in force/);
+  t.match((await kvctl('fault', 'ls')).stderr, /no active faults/);
 });
 
 t.test('a reset connection comes back; a restarted nats-server as well', async (t) => {
-  t.match((await kvctl('fault', 'reset', 'n1', 'n2')).stdout.toString(), /were reset/);
+  t.match(
+    (await kvctl('fault', 'reset', 'n1', 'n2')).stdout.toString(),
+    /reset \d+ connections? between nats-n1 and nats-n2/,
+  );
   const restarted = await kvctl('fault', 'broker-restart', 'n1', '--for', '300ms');
   t.match(restarted.stdout.toString(), /nats-n1 has ended/);
   await untilWhole();

@@ -92,7 +92,7 @@ t.test('leases across restores', async (t) => {
   await t.resolves(reuse('copy'), 'and a backup has none');
 
   const { out } = await kvctl('backup', 'restore', backups, 'jobs', '--prefix', '{mail}/');
-  t.match(out, 'jobs: 0 keys; left out 2 keys on a lease');
+  t.match(out, 'jobs: 0 keys; skipped 2 leased keys');
 
   // A holder that is paused, and so does not notice the restore.
   const place = '{report}/lock/1f';

@@ -130,5 +130,5 @@ t.test('a broker that was killed and restarted is reachable again in both direct
 t.test('the server exits on request, without further output', async (t) => {
   t.equal(await cluster.stopServer(), 0);
   t.throws(() => statSync(config.controlSocket));
-  await t.rejects(control.list(), { code: 'UNREACHABLE', message: /no fault server answers on/ });
+  await t.rejects(control.list(), { code: 'UNREACHABLE', message: /cannot reach the fault server at/ });
 });

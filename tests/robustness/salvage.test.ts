@@ -107,7 +107,7 @@ await t.test('a backup has the same keys, is marked, and can be restored', async
   );
   const verified = await cluster.kvctl(['backup', 'verify', saved]);
   t.equal(verified.code, 0);
-  t.match(verified.stderr, /is not of one moment.*is incomplete/s);
+  t.match(verified.stderr, /was taken with --consistency one.*is incomplete/s);
 
   for (const node of lostNodes) cluster.startNode(node);
   await Promise.all(lostNodes.map((node) => cluster.untilLogged(node, '"serving"')));

@@ -68,7 +68,7 @@ export async function checkS3Backups(t: Test, url: string): Promise<void> {
   t.equal(await client.count(copy), count, 'an incremental backup restores the unchanged keys');
   t.equal((await client.get(copy, 'key-7'))?.value.toString(), 'another', 'and the changed one');
   await cluster.output('bucket', 'rm', copy, '--yes');
-  t.equal(await kvctl('prune', place, '--keep', '1'), 'none is old\n', 'the last one builds on it');
+  t.equal(await kvctl('prune', place, '--keep', '1'), 'nothing to delete\n', 'the last one builds on it');
   await kvctl('create', place, '--full');
   const store = openStorage(place, { env, sealKey: sealKeyIn(readFileSync(keyFile), keyFile) });
   const atMs = await archiveWith(client, store, 'of a point');

@@ -118,7 +118,7 @@ t.test('one bucket, or some of its keys, can be restored into a running cluster'
   const refused = await cluster.kvctl(['backup', 'restore', directory, 'default']);
   t.equal(refused.code, 4, refused.stderr);
   const unlimited = await cluster.kvctl(['backup', 'restore', directory, '-b', 'default', '--replace']);
-  t.match(unlimited, { code: 2, stderr: /--bucket does not limit a restore/ });
+  t.match(unlimited, { code: 2, stderr: /--bucket does not select what is restored/ });
   const dryRun = ['backup', 'restore', directory, 'default', '--dry-run'];
   t.equal((await cluster.kvctl(dryRun)).code, 4, 'a dry run is refused as the restore is');
   const dry = await cluster.kvctl([...dryRun, '--replace', '-o', 'json']);
@@ -176,7 +176,7 @@ t.test('no kind of backup puts plain text beside an encrypted one unless request
   await kvctl(cluster, 'backup', 'create', secret, '--plaintext');
   // Beside ordinary backups, --consistency one takes another ordinary one.
   const full = await cluster.kvctl(['backup', 'create', secret, '--full', '--consistency', 'one', '-o', 'json']);
-  t.match(full, { code: 0, stderr: /taking an ordinary one.*is NOT encrypted/s });
+  t.match(full, { code: 0, stderr: /Taking a regular backup.*is NOT encrypted/s });
   t.notMatch(full.stdout, /consistency/);
   const { backups } = JSON.parse(await kvctl(cluster, 'backup', 'ls', secret, '--key-file', keyFile, '-o', 'json'));
   t.match(backups, [{ state: 'ok' }, { state: 'plaintext' }, { state: 'plaintext' }]);

@@ -197,7 +197,7 @@ t.test('bench reports what it measured, and what changed since', async (t) => {
   writeFileSync(path, stdout);
   const open = await measured(['bench', '--rate', '50', ...common, '--compare-to', path, '-o', 'json']);
   t.equal(open.code, 0, open.stderr);
-  t.match(open.stderr, 'warning: not the same: loop was closed, now open');
+  t.match(open.stderr, 'warning: the runs are not comparable: loop was closed, now open');
   const { rate, ok, failed, unknown, setting, intervals, change } = JSON.parse(open.stdout.toString());
   t.match(setting, { loop: 'open', operation: 'put', rate: 50 });
   t.equal(rate.neverSent, 0);

@@ -144,7 +144,10 @@ t.test('a value expires when the server would remove it, and a marker that goes 
   source.put('marker', '', { ...deleted, 'Nats-TTL': 'never' });
   await move(source);
   await until('the copy has dropped the marker', async () => (await versionsIn('lifetimes')).length === 6);
-  t.match(await move(source), { outcome: 'equal', notes: [/a marker's payload or TTL, are not copied: 1/] });
+  t.match(await move(source), {
+    outcome: 'equal',
+    notes: [/payload or TTL of a marker, were not copied for 1 version/],
+  });
 });
 
 t.test('a purge keeps its TTL, and a value that it was created', async (t) => {

@@ -81,7 +81,10 @@ t.test('settings, versions, times and revisions are those of the source, and pro
   const seen: number[] = [];
   for await (const { revision } of await copy.watch({ resumeFromRevision: 9 })) if (seen.push(revision) === 3) break;
   t.same(seen, [9, 11, 13]);
-  t.match(await moveIn('Orders'), { code: 4, stderr: /bucket Orders has writes of its own, after revision 12/ });
+  t.match(await moveIn('Orders'), {
+    code: 4,
+    stderr: /bucket Orders has writes that were not copied from JetStream, after revision 12/,
+  });
 });
 
 t.test('an empty source, and one that was purged, keep their next revision', async (t) => {
@@ -236,7 +239,7 @@ t.test('the comparison names every kind of difference, and drops nothing that th
   ]);
   const { stdout } = await cluster.kvctl(['move-in', 'differs', '--from', url]);
   t.match(stdout.toString(), /different: 7 of 9 versions\n {2}revision 1, key lost: only in JetStream\n/);
-  t.match(stdout.toString(), /a key's oldest versions are dropped beyond 900,000 bytes/);
+  t.match(stdout.toString(), /drops a key's oldest versions once its history exceeds 900,000 bytes/);
 });
 
 t.test('what expires during a move takes no revision, and is no difference', async (t) => {
@@ -258,7 +261,7 @@ t.test('large values come in several pages, and one beyond a limit is named', as
   await there.jetstream().publish('$KV.large.traced', 'x', { headers: extra });
   const result = await moveIn('large');
   t.match(result, { code: 0, equal: 13 });
-  t.match(result.notes.at(-1), /headers.* are not copied: 1 version/);
+  t.match(result.notes.at(-1), /headers.* were not copied for 1 version/);
   // The first value leaves a gap before the second.
   for (const bytes of [1, 999_000]) await source.put('huge', Buffer.alloc(bytes));
   t.match(await moveIn('large'), { code: 1, stderr: /TOO_LARGE[\s\S]*revision 15 of key huge cannot be copied/ });
@@ -278,7 +281,11 @@ t.test('a full copy gets the space that the source has freed, and otherwise the 
   await fill('more', 1);
   t.match(await moveIn('bounded'), { code: 1, stderr: /BUCKET_FULL[\s\S]*revision 91 of key more0/ });
   await cluster.output('bucket', 'config', 'bounded', '--max-bytes', '20000');
-  t.match(await moveIn('bounded'), { code: 0, equal: 41, notes: ['maxBytes is 20000 here and 10000 in JetStream'] });
+  t.match(await moveIn('bounded'), {
+    code: 0,
+    equal: 41,
+    notes: ['maxBytes is 20000 in Ringraft and 10000 in JetStream'],
+  });
 });
 
 t.test('an unfit target or source is refused by name, and nothing is written', async (t) => {
@@ -289,12 +296,12 @@ t.test('an unfit target or source is refused by name, and nothing is written', a
     t.match(result, { code, stderr: words });
     t.match(result.stderr, /"happened": "no"/);
   };
-  await refused(4, /bucket other is not ordered/, 'other', '--source', 'one');
+  await refused(4, /bucket other already exists and is not ordered/, 'other', '--source', 'one');
   await cluster.output('bucket', 'create', 'used', '--ordered');
   await client.put('used', 'a', 'own');
-  await refused(4, /bucket used has writes of its own/, 'used', '--source', 'one');
+  await refused(4, /bucket used has writes that were not copied from JetStream/, 'used', '--source', 'one');
   await cluster.output('bucket', 'create', 'one', '--ordered', '--history', '2');
-  await refused(4, /history is 2 here and 1 in JetStream/, 'one');
+  await refused(4, /history is 2 in Ringraft and 1 in JetStream/, 'one');
   await cluster.output('bucket', 'config', 'one', '--history', '1');
   t.match(await moveIn('one'), { code: 0, isCreated: false, copied: 1 });
   await refused(4, /was copied from KV_one created .*, not from KV_two/, 'one', '--source', 'two');
@@ -316,7 +323,7 @@ t.test('Ringraft is refused as the source, as when --from is forgotten', async (
   // The first would be compared with itself, and the second reports no messages.
   for (const args of [['prepared'], ['converted', '--source', 'spread']]) {
     const { code, stderr } = await cluster.kvctl(['move-in', ...args]);
-    t.match({ code, stderr }, { code: 2, stderr: /Ringraft answers for it, not JetStream.* --from or --domain/ });
+    t.match({ code, stderr }, { code: 2, stderr: /it is served by Ringraft, not JetStream.* --from or --domain/ });
   }
   await t.rejects(client.bucketNamed('converted'), { code: 'NOT_FOUND' });
 });
@@ -355,7 +362,7 @@ t.test('following ends by name when the target is written or the source is repla
   const [early, replaced] = [moveIn('early', '--follow'), moveIn('replaced', '--follow')];
   await until('both follow', async () => (await revisionOf('early')) + (await revisionOf('replaced')) === 2);
   await client.put('early', 'own', 'x');
-  t.match(await early, { code: 4, stderr: /bucket early has writes of its own/ });
+  t.match(await early, { code: 4, stderr: /bucket early has writes that were not copied from JetStream/ });
   await there.streams.delete('KV_replaced');
   const again = await createKv(there, 'replaced');
   for (const key of ['a', 'b']) await again.put(key, 'y');
@@ -385,7 +392,7 @@ t.test('a source with a domain and users is reached with a login of its own', as
     code: 1,
     stderr: /no JetStream listens on \$JS\.spoke\.API/,
   });
-  t.match(await run('older'), { code: 2, stderr: /--from is neither/ });
+  t.match(await run('older'), { code: 2, stderr: /--from must be a NATS URL, or a name under "remotes"/ });
   t.match(await run('old'), { code: 0 });
   t.equal((await client.get('near', 'a'))?.value.toString(), 'x');
 });
@@ -416,7 +423,7 @@ t.test("a secured cluster is filled with an administrator's login, and not with 
   const run = (user: string, ...args: string[]) => secured.kvctl('--config', secured.configOf(user), ...args);
   t.match(await run('app-shop', 'move-in', 'guarded', '--from', url), { code: 7 });
   // `kvctl up` has created the application's bucket.
-  t.match(await run('admin', 'move-in', 'guarded', '--from', url), { code: 4, stderr: /is not ordered: remove it/ });
+  t.match(await run('admin', 'move-in', 'guarded', '--from', url), { code: 4, stderr: /is not ordered\. Remove it/ });
   t.match(await run('admin', 'bucket', 'rm', 'guarded', '--yes'), { code: 0 });
   t.match(await run('admin', 'move-in', 'guarded', '--from', url), { code: 0 });
   const { stdout } = await run('admin', '-b', 'guarded', 'get', 'a', '-o', 'json');

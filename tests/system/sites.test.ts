@@ -80,7 +80,7 @@ t.test('two sites write the same buckets', async (t) => {
 
   for (const kind of kinds) {
     const said = await kvctl(oslo, 'mirror', 'create', kind, '--from', 'paris', '--merge', kind);
-    t.match(said, /run there\n +kvctl mirror create/);
+    t.match(said, /run this at the other site:\n +kvctl mirror create/);
   }
   await untilMirror(oslo, 'siblings', ({ problem = '' }) => /run kvctl mirror create there as well/.test(problem));
   for (const kind of kinds) await kvctl(paris, 'mirror', 'create', kind, '--from', 'oslo');
@@ -168,7 +168,7 @@ t.test('two sites write the same buckets', async (t) => {
 
   // One site stops following.
   const promoted = await kvctl(paris, 'mirror', 'promote', 'siblings');
-  t.match(promoted, /bucket siblings follows no more: it has all that its source had/);
+  t.match(promoted, /bucket siblings is no longer a mirror: it has all that its source had/);
   await untilMirror(oslo, 'siblings', ({ problem = '' }) => /is not a mirror in the other cluster/.test(problem));
   await there.put('siblings', 'late', '1');
   await sleep(1000);

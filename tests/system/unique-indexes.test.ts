@@ -179,7 +179,10 @@ t.test('a restore keeps a list that is too long for its unique index, and says s
   const backups = join(cluster.directory, 'backups');
   await kvctl('backup', 'create', backups);
   const { stdout, stderr } = await cluster.kvctl(['backup', 'restore', backups, 'lists', '--as', 'copy']);
-  t.match(`${stdout}${stderr}`, /copy: 1 key; index all has lists too long to compare, and refuses new ones/);
+  t.match(
+    `${stdout}${stderr}`,
+    /copy: 1 key; unique index all has lists that are too long to check for duplicates, and refuses new ones/,
+  );
   const refused = await cluster.kvctl(['bucket', 'index', 'copy', 'all', '$', '--unique']);
   t.match(refused, { code: 4, stderr: /more than 256 different elements, which cannot all be compared: old/ });
 });

@@ -25,7 +25,7 @@ export function sealKeyIn(content: Buffer, shown: string): Buffer {
   if (key.length >= minKeyBytes) return key;
   throw new RingraftError(
     'CONFIG',
-    `${shown} has ${key.length} bytes, and a key has ${minKeyBytes} at least: openssl rand -base64 32 > ${shown}`,
+    `the key in ${shown} must have at least ${minKeyBytes} bytes, not ${key.length}. To create a key, run: openssl rand -base64 32 > NEW-FILE`,
   );
 }
 
@@ -80,7 +80,7 @@ export class EncryptedStorage implements Storage {
     if (file === undefined) return undefined;
     const shown = `${this.shown}${name}`;
     if (file.length >= magic.length && !isSealed(file)) throw new NotSealed(shown, file);
-    if (file.length < headBytes + tagBytes) throw new RingraftError('CORRUPT', `${shown} is cut short`);
+    if (file.length < headBytes + tagBytes) throw new RingraftError('CORRUPT', `${shown} is truncated`);
     const opening = createDecipheriv(cipher, this.keyFor(file.subarray(magic.length, headBytes)), nonce);
     opening.setAAD(Buffer.from(name)).setAuthTag(file.subarray(-tagBytes));
     try {

@@ -26,7 +26,7 @@ export type StorageOptions = {
 /** `place` is a directory or `s3://BUCKET/FOLDER`. */
 export function openStorage(place: string, { env, sealKey, clock = systemClock }: StorageOptions): Storage {
   if (!isS3Url(place) && (isUrlLike(place) || isRepositoryLike(place))) {
-    throw new RingraftError('CONFIG', `${place} is not supported: give a directory or s3://BUCKET/FOLDER`);
+    throw new RingraftError('CONFIG', `unsupported backup location ${place}. Use a directory or s3://BUCKET/FOLDER`);
   }
   const files = isS3Url(place) ? new S3Storage(s3PlaceIn(place, env), clock) : new DirectoryStorage(place);
   return sealKey === undefined ? files : new EncryptedStorage(files, sealKey);

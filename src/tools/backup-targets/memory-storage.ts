@@ -12,7 +12,8 @@ export class MemoryStorage implements Storage {
   /** Rejects with TOO_LARGE if the files together exceed `maxBytes`. */
   async put(name: string, bytes: Buffer): Promise<void> {
     this.bytes += bytes.length - (this.files.get(name)?.length ?? 0);
-    if (this.bytes > this.maxBytes) throw new RingraftError('TOO_LARGE', `more than ${this.maxBytes} bytes of files`);
+    if (this.bytes > this.maxBytes)
+      throw new RingraftError('TOO_LARGE', `the files exceed the limit of ${this.maxBytes} bytes`);
     this.files.set(name, bytes);
   }
 

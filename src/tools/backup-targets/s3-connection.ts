@@ -81,7 +81,7 @@ export class S3Connection {
     const region = place.region ?? (ignoresProfile ? defaultRegion : await regionOfProfile());
     const endpoint = place.endpoint ?? (await endpointOfProfile());
     if (endpoint === undefined && !isHostLabel(region)) {
-      throw new RingraftError('CONFIG', `${JSON.stringify(region)} is no region of AWS: check AWS_REGION`);
+      throw new RingraftError('CONFIG', `invalid AWS region ${JSON.stringify(region)}. Check AWS_REGION`);
     }
     return new S3Connection(place, endpoint, region);
   }

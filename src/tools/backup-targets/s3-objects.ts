@@ -102,7 +102,7 @@ export class S3Objects {
       if (page.IsTruncated !== true) return sizes;
       token = page.NextContinuationToken;
       if (!token || tokens.has(token))
-        throw s3Error(about, 'the server cut the listing short and gave no way to continue it');
+        throw s3Error(about, 'the server truncated the listing without a valid continuation token');
       tokens.add(token);
     }
   }

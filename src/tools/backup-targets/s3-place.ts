@@ -28,7 +28,8 @@ function prefixOf(segments: readonly string[], url: string): string {
   for (const segment of segments) {
     if (segment === '' || segment === '.') continue;
     if (segment !== '..') folders.push(`${segment}/`);
-    else if (folders.pop() === undefined) throw new RingraftError('CONFIG', `${url} leads out of its bucket`);
+    else if (folders.pop() === undefined)
+      throw new RingraftError('CONFIG', `invalid S3 URL ${url}: ".." leads outside the bucket`);
   }
   return folders.join('');
 }
@@ -38,7 +39,7 @@ export function checkedEndpoint(endpoint: string, source: string): string {
   if (URL.canParse(endpoint) && /^https?:$/.test(new URL(endpoint).protocol)) {
     return new URL(endpoint).href.replace(/\/+$/, '');
   }
-  throw new RingraftError('CONFIG', `${source} is no URL that begins with http:// or https://: ${endpoint}`);
+  throw new RingraftError('CONFIG', `${source} must be a URL that begins with http:// or https://, not ${endpoint}`);
 }
 
 function keysIn(env: NodeJS.ProcessEnv): S3Keys | undefined {
@@ -51,7 +52,10 @@ function keysIn(env: NodeJS.ProcessEnv): S3Keys | undefined {
 export function s3PlaceIn(url: string, env: NodeJS.ProcessEnv): S3Place {
   const [bucket = '', ...segments] = url.slice(scheme.length).split('/');
   if (!/^[a-z0-9][a-z0-9.-]+$/i.test(bucket)) {
-    throw new RingraftError('CONFIG', `${url} is to be s3://BUCKET or s3://BUCKET/FOLDER`);
+    throw new RingraftError(
+      'CONFIG',
+      `invalid S3 bucket name ${JSON.stringify(bucket)} in ${url}. Use s3://BUCKET or s3://BUCKET/FOLDER, where BUCKET has at least two letters, digits, dots or hyphens, and begins with a letter or digit`,
+    );
   }
   const variable = env.AWS_ENDPOINT_URL_S3 ? 'AWS_ENDPOINT_URL_S3' : 'AWS_ENDPOINT_URL';
   const endpoint = env[variable];

@@ -151,7 +151,7 @@ export class S3Requests {
     history.mayHaveArrived = true;
     this.timeoutStep = Math.max(this.timeoutStep, timeoutStep + 1);
     const retry = ++history.timeouts < silenceLimitsMs.length ? 'now' : 'never';
-    return { code: 'UNREACHABLE', text: `${server} sent nothing for ${silenceMs / 1000} s`, cause, retry };
+    return { code: 'UNREACHABLE', text: `${server} did not respond for ${silenceMs / 1000} s`, cause, retry };
   }
 
   private judge(

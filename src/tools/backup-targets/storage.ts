@@ -41,5 +41,5 @@ export function isName(name: string): boolean {
 }
 
 export function assertName(name: string): void {
-  assert(isName(name), () => `a file is not called ${name}`);
+  assert(isName(name), () => `invalid file name ${name}`);
 }

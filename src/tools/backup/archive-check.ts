@@ -46,7 +46,10 @@ export class ArchiveCheck {
     const points = pointsIn(names);
     const last = points.find(({ takenAtMs }) => takenAtMs === lastMs);
     if (last === undefined) {
-      throw new RingraftError('CORRUPT', `the point of ${new Date(lastMs).toISOString()} on ${backup.id} is missing`);
+      throw new RingraftError(
+        'CORRUPT',
+        `restore point ${new Date(lastMs).toISOString()} of backup ${backup.id} is missing`,
+      );
     }
     const needed = [last, ...pointsBefore(last, points, backup)];
     const isKnown = ({ name }: Point): boolean =>
@@ -55,7 +58,7 @@ export class ArchiveCheck {
       needed.filter((point) => !isKnown(point)),
       async (point) => {
         const [wrong] = await verifyLayer(await readPoint(this.store, point));
-        if (wrong !== undefined) throw new RingraftError('CORRUPT', `${point.name} is not as it was written`);
+        if (wrong !== undefined) throw new RingraftError('CORRUPT', `${point.name} is damaged (checksum mismatch)`);
       },
     );
     this.sizes = new Map(needed.map(({ name }) => [name, sizes.get(name)]));

@@ -74,7 +74,10 @@ const needsNewBackup = (error: unknown): boolean => isRingraftError(error, 'TOO_
 
 class LostTrack extends RingraftError {
   constructor() {
-    super('CONFLICT', 'some shards do not know any more what has changed since the last point');
+    super(
+      'CONFLICT',
+      'some shards no longer have the changes since the last restore point, so the archive continues with a new backup',
+    );
   }
 }
 
@@ -109,7 +112,7 @@ export class Archive {
   /** Runs until the signal is aborted. Rejects on an error that a retry cannot fix. */
   async run(): Promise<void> {
     const { clock, signal, everyMs } = this.parts;
-    await mapWithFeature(this.parts, 'incrementalBackups', 'an archive needs');
+    await mapWithFeature(this.parts, 'incrementalBackups', 'archiving requires');
     while (!signal.aborted) {
       const beganMs = clock.nowMs();
       const isDone = await this.attempt(() => this.step());
@@ -165,7 +168,7 @@ export class Archive {
   }
 
   private reportDamage(fault: string, sinceMs: number | undefined): void {
-    this.parts.onTrouble(new RingraftError('CORRUPT', `${fault}; the archive goes on with a new backup`), sinceMs);
+    this.parts.onTrouble(new RingraftError('CORRUPT', `${fault}; the archive continues with a new backup`), sinceMs);
   }
 
   /**

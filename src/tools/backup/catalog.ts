@@ -171,7 +171,10 @@ export class Catalog {
   private faultInContents(manifest: Manifest): Promise<string | undefined> {
     return remembered(this.contentFaults, manifest.id, async () => {
       const [file] = await verifyLayer(layerOf(this.store, manifest));
-      return file && `${fileOf(manifest.id, file.name)} is ${file.wrong}`;
+      return (
+        file &&
+        `${fileOf(manifest.id, file.name)} is ${file.wrong === 'changed' ? 'damaged (checksum mismatch)' : 'missing'}`
+      );
     });
   }
 

@@ -51,7 +51,7 @@ async function olderThan(store: Storage, { id, bases = [] }: Manifest): Promise<
   return inOrder(bases, async (base) => {
     const manifest = await readManifest(store, base);
     if (manifest !== undefined) return manifest;
-    throw new RingraftError('CORRUPT', `backup ${id} builds on ${base}, which is not there`);
+    throw new RingraftError('CORRUPT', `backup ${id} builds on ${base}, which is missing`);
   });
 }
 

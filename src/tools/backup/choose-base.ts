@@ -64,10 +64,12 @@ export async function canBuildOn(store: Storage, base: Manifest): Promise<boolea
 
 async function whyTooLong(catalog: Catalog, base: Manifest): Promise<string | undefined> {
   const { bases = [] } = base;
-  if (bases.length >= maxIncrements) return `${bases.length} backups stand on the last full one`;
+  if (bases.length >= maxIncrements) return `the last full backup already has ${bases.length} increments`;
   const older = await inOrder(bases, (id) => catalog.entry(id));
   const sizes = [base, ...older.flatMap(({ manifest }) => manifest ?? [])].map(bytesIn);
   const full = sizes.at(-1) ?? 0;
   const increments = sizes.slice(0, -1).reduce((sum, bytes) => sum + bytes, 0);
-  return increments > Math.max(full, smallBytes) ? 'what stands on the last full one is larger than that' : undefined;
+  return increments > Math.max(full, smallBytes)
+    ? 'the increments have grown larger than the last full backup'
+    : undefined;
 }

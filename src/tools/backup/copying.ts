@@ -61,7 +61,11 @@ export type Stream = {
 /** A node has lost its checkpoint or stays unreachable, so the backup has to start again. */
 export class LostCheckpoint extends RingraftError {
   constructor(nodeId: string, cause: unknown) {
-    super('UNREACHABLE', `node ${nodeId} has no copies for the backup any more`, { cause });
+    super(
+      'UNREACHABLE',
+      `node ${nodeId} is unreachable, or no longer holds the data for this backup, which must be taken again`,
+      { cause },
+    );
   }
 }
 
@@ -191,7 +195,8 @@ async function fetchPiece(
   for (;;) {
     try {
       const answer = await client.askForBackup(nodeId, request, requestTimeoutMs);
-      if (!('lines' in answer)) throw new RingraftError('BAD_REQUEST', `node ${nodeId} gave an answer of another kind`);
+      if (!('lines' in answer))
+        throw new RingraftError('BAD_REQUEST', `node ${nodeId} sent an unexpected response to a backup request`);
       return pieceIn(answer.piece, answer.lines);
     } catch (error) {
       if (isRingraftError(error, 'NOT_FOUND')) throw new LostCheckpoint(nodeId, error);

@@ -136,7 +136,10 @@ export async function newId(
 /** A file of the backup or of one of its bases was removed or damaged while the backup was being taken. */
 class LostFile extends RingraftError {
   constructor(id: string, reason: string) {
-    super('CONFLICT', `backup ${id} was not finished, because it could not be restored: ${reason}`);
+    super(
+      'CONFLICT',
+      `backup ${id} was abandoned, because it would not be restorable: ${reason}. It must be taken again`,
+    );
   }
 }
 

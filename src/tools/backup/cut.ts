@@ -83,7 +83,7 @@ export async function mapWithFeature(
     const { map } = await client.map();
     if (supports(levelOf(map), feature)) return map;
     if (clock.nowMs() < untilMs) continue;
-    const message = `${needs} feature level ${levelFor(feature)}, and the cluster has ${levelOf(map)}: kvctl cluster status says what it waits for`;
+    const message = `${needs} feature level ${levelFor(feature)}, but the cluster is at level ${levelOf(map)}. Finish upgrading the nodes; \`kvctl cluster status\` shows what is left`;
     throw new RingraftError('CONFIG', message);
   }
 }
@@ -95,7 +95,7 @@ export async function takeCut(parts: CutParts): Promise<Cut> {
   // The cuts of failed attempts are added, so that the shards forget them too.
   const over = [...(parts.over ?? [])];
   for (let tries = 0; tries < maxTries && !signal.aborted; tries++) {
-    const map = await mapWithFeature(parts, 'backups', 'backups need');
+    const map = await mapWithFeature(parts, 'backups', 'backups require');
     const attempt = new Attempt({ ...parts, over }, map, tries);
     try {
       return await attempt.run();
@@ -108,9 +108,13 @@ export async function takeCut(parts: CutParts): Promise<Cut> {
     await pause(clock, backoff.delayMs(tries));
   }
   if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
-  throw new RingraftError('BUSY', `the shards could not be held at one moment: ${messageOf(failure)}`, {
-    cause: failure,
-  });
+  throw new RingraftError(
+    'BUSY',
+    `cannot pause all shards for a consistent backup: ${messageOf(failure)}. Check \`kvctl status\`, and try again`,
+    {
+      cause: failure,
+    },
+  );
 }
 
 class Attempt {
@@ -160,7 +164,9 @@ class Attempt {
       ...(this.knowsCuts && over.length > 0 ? { over } : {}),
     }));
     const barriers = [...answers.values()].flatMap((answer) => ('cut' in answer ? answer.cut : []));
-    this.expectAll('was not cut in time', (id) => barriers.some(({ shardId }) => shardId === id));
+    this.expectAll('did not record the backup position in time', (id) =>
+      barriers.some(({ shardId }) => shardId === id),
+    );
     return { name: cut, takenAtMs, copies: await this.copiesAfter(barriers) };
   }
 
@@ -182,7 +188,7 @@ class Attempt {
         },
       ).then(() => resolve());
     });
-    this.expectAll('has no leader that holds its writes', (id) => held.has(id));
+    this.expectAll('has no leader, or its leader did not respond', (id) => held.has(id));
     return held;
   }
 
@@ -209,7 +215,9 @@ class Attempt {
       );
       if (copies.length === barriers.length) return copies.map((copy) => ({ ...copy, arc: this.arcOf(copy) }));
       if (clock.nowMs() >= untilMs) {
-        this.expectAll('has no copy', (id) => copies.some(({ shardId }) => shardId === id));
+        this.expectAll('did not prepare its data for the backup in time', (id) =>
+          copies.some(({ shardId }) => shardId === id),
+        );
       }
       await pause(clock, lookEveryMs);
     }
@@ -217,7 +225,8 @@ class Attempt {
 
   private arcOf({ shardId, arcEnd }: CheckpointFacts): ShardCheckpoint['arc'] {
     const shard = this.map.shards.find(({ id }) => id === shardId) as MapShard;
-    if (arcEnd !== undefined && arcEnd !== shard.arcEnd) throw new RingraftError('BUSY', `shard ${shardId} was split`);
+    if (arcEnd !== undefined && arcEnd !== shard.arcEnd)
+      throw new RingraftError('BUSY', `shard ${shardId} was split meanwhile`);
     return [shard.arcStart, shard.arcEnd];
   }
 

@@ -24,7 +24,8 @@ export const leaderlessStream = (
     for (let tries = 0; tries < maxTries; tries++) {
       try {
         const answer = await client.askForBackup(nodes[tries % nodes.length] as string, request, requestTimeoutMs);
-        if (!('lines' in answer)) throw new RingraftError('BAD_REQUEST', 'a node gave an answer of another kind');
+        if (!('lines' in answer))
+          throw new RingraftError('BAD_REQUEST', 'a node sent an unexpected response to a backup request');
         onSilent(answer.piece.silent ?? []);
         return pieceIn(answer.piece, answer.lines);
       } catch (error) {

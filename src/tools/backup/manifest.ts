@@ -123,7 +123,7 @@ export async function readManifest(files: Storage, id: string): Promise<Manifest
   if (manifest === undefined || manifest.id === id) return manifest;
   throw new RingraftError(
     'CORRUPT',
-    `${manifestOf(id)} is that of backup ${manifest.id}: the directory must have that name`,
+    `${manifestOf(id)} belongs to backup ${manifest.id}. Rename its directory to ${manifest.id}`,
   );
 }
 
@@ -161,16 +161,16 @@ export function manifestIn(bytes: Buffer, name: string): Manifest {
     manifest = JSON.parse(bytes.toString()) as Partial<Manifest> | null;
   } catch (cause) {
     if (isSealed(bytes)) throw new RingraftError('CONFIG', `backup ${idOf(name)} is encrypted: give --key-file`);
-    throw new RingraftError('CORRUPT', `${name} does not read`, { cause });
+    throw new RingraftError('CORRUPT', `${name} is damaged (invalid JSON)`, { cause });
   }
   if (manifest?.format !== 'ringraft-backup') {
-    throw new RingraftError('CORRUPT', `${name} is not that of a backup`);
+    throw new RingraftError('CORRUPT', `${name} is not a Ringraft backup manifest`);
   }
   if ((manifest.version ?? 0) > (manifest.consistency === 'one' ? levelOneFormatVersion : formatVersion)) {
-    const message = `backup ${idOf(name)} has format ${manifest.version}, this kvctl reads ${formatVersion}: take a newer one`;
+    const message = `backup ${idOf(name)} has format version ${manifest.version}, but this kvctl supports only up to ${formatVersion}. Upgrade kvctl`;
     throw new RingraftError('CONFIG', message);
   }
-  if (!isComplete(manifest)) throw new RingraftError('CORRUPT', `${name} lacks fields of a manifest`);
+  if (!isComplete(manifest)) throw new RingraftError('CORRUPT', `${name} is damaged (required fields are missing)`);
   return manifest as Manifest;
 }
 
@@ -204,7 +204,9 @@ export async function findBackup(files: Storage, id: string): Promise<Manifest> 
   if (found !== undefined) return found;
   throw new RingraftError(
     'NOT_FOUND',
-    isThere ? `backup ${id} is not finished: it has no manifest` : `there is no ${id} backup`,
+    isThere
+      ? `backup ${id} is not finished: it has no manifest`
+      : `backup ${id} not found. List the backups with \`kvctl backup ls\``,
   );
 }
 

@@ -86,7 +86,7 @@ function inGeneration(chosen: ChosenBase, generation: number | undefined): Chose
   return {
     ...chosen,
     base: undefined,
-    fullBecause: `${base.id} is of another generation of the cluster: a forced recovery lies in between`,
+    fullBecause: `the cluster has had a forced recovery since backup ${base.id}`,
   };
 }
 
@@ -99,7 +99,7 @@ function builtOn(
   if (base === undefined) return fullBecause === undefined ? {} : { fullBecause };
   const unknown = copies.filter(({ since }) => since === undefined);
   if (unknown.length === copies.length)
-    return { fullBecause: `the cluster does not know what has changed since ${base.id}` };
+    return { fullBecause: `the cluster has no record of the changes since ${base.id}` };
   const arcs = unknown.map(({ arc }) => arc).sort(([one], [other]) => one - other);
   const whole = { arcs, buckets: wholeBuckets(base, buckets) };
   return { version: formatVersion, bases: [base.id, ...(base.bases ?? [])], whole };

@@ -63,9 +63,12 @@ export async function findMoment(
     if (chain !== undefined) return { ...chain, passedOver: [...passedOver] };
     passedOver.add(id);
   }
-  const when = atMs < Number.POSITIVE_INFINITY ? ' of then, or before' : '';
+  const when = atMs < Number.POSITIVE_INFINITY ? ` at or before ${new Date(atMs).toISOString()}` : '';
   const unfinished = passedOver.size === 0 ? '' : `; not finished: ${[...passedOver].join(', ')}`;
-  throw new RingraftError('NOT_FOUND', `there is no backup${when}${unfinished}`);
+  throw new RingraftError(
+    'NOT_FOUND',
+    `no backup found${when}${unfinished}. Check the directory with \`kvctl backup ls\``,
+  );
 }
 
 /** Returns the chain of the backup `id` or, without an id, of the newest backup or point at or before `atMs`. */

@@ -51,7 +51,7 @@ export function pointsBefore(point: Point, points: readonly Point[], backup: Man
     const before = byTime.get(afterMs);
     if (before === undefined || before.afterMs >= afterMs) {
       const time = new Date(afterMs).toISOString();
-      throw new RingraftError('CORRUPT', `${point.name} builds on ${time}, which is not there`);
+      throw new RingraftError('CORRUPT', `${point.name} builds on restore point ${time}, which is missing`);
     }
     older.push(before);
     afterMs = before.afterMs;
@@ -81,10 +81,10 @@ export async function encodePoint(store: Storage, manifest: Manifest): Promise<B
 /** Rejects with CORRUPT if the file is missing or invalid. */
 export async function readPoint(store: Storage, { name }: Point): Promise<Layer> {
   const bytes = await store.get(name);
-  if (bytes === undefined) throw new RingraftError('CORRUPT', `${name} is not there`);
+  if (bytes === undefined) throw new RingraftError('CORRUPT', `${name} is missing`);
   let at = lengthBytes + (bytes.length < lengthBytes ? 0 : bytes.readUInt32BE(0));
   const head = await gzip.decompress(bytes.subarray(lengthBytes, at)).catch((cause: unknown) => {
-    throw new RingraftError('CORRUPT', `${name} does not read`, { cause });
+    throw new RingraftError('CORRUPT', `${name} is damaged (invalid header)`, { cause });
   });
   const manifest = manifestIn(head, name);
   const files = new Map<string, Buffer>();

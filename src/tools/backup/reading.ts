@@ -18,9 +18,9 @@ export const filesWith = (
 /** Throws CORRUPT if the file is missing or its checksum is wrong. */
 async function readFile({ manifest: { id }, read }: Layer, file: BackupFile): Promise<Buffer> {
   const bytes = await read(file.name);
-  if (bytes === undefined) throw new RingraftError('CORRUPT', `backup ${id} lacks its file ${file.name}`);
+  if (bytes === undefined) throw new RingraftError('CORRUPT', `file ${file.name} of backup ${id} is missing`);
   if (sha256Of(bytes) !== file.sha256) {
-    throw new RingraftError('CORRUPT', `${file.name} of backup ${id} is not as it was written`);
+    throw new RingraftError('CORRUPT', `file ${file.name} of backup ${id} is damaged (checksum mismatch)`);
   }
   return bytes;
 }

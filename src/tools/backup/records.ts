@@ -85,11 +85,11 @@ export function restoredKey(line: Line, floor: number, nowMs: number): RestoredK
 export function* linesIn(text: string, file: string): Generator<Line> {
   for (let from = 0; from < text.length; ) {
     const end = text.indexOf('\n', from);
-    if (end < 0) throw new RingraftError('CORRUPT', `${file} ends in the midst of a line`);
+    if (end < 0) throw new RingraftError('CORRUPT', `${file} is damaged (its last line is truncated)`);
     try {
       yield JSON.parse(text.slice(from, end)) as Line;
     } catch (cause) {
-      throw new RingraftError('CORRUPT', `${file} has a line that does not read`, { cause });
+      throw new RingraftError('CORRUPT', `${file} is damaged (a line is not valid JSON)`, { cause });
     }
     from = end + 1;
   }

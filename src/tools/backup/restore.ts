@@ -98,7 +98,11 @@ export type PlannedBucket = {
 
 function chosenIn({ newest: { manifest } }: Chain, { bucket }: RestoreOptions): readonly ShownBucket[] {
   const chosen = manifest.buckets.filter(({ name }) => (bucket === undefined ? isOfUsers(name) : name === bucket));
-  if (chosen.length === 0) throw new RingraftError('NOT_FOUND', `backup ${manifest.id} has no bucket ${bucket}`);
+  if (chosen.length === 0)
+    throw new RingraftError(
+      'NOT_FOUND',
+      `backup ${manifest.id} has no bucket ${bucket}. \`kvctl backup ls -o json\` lists the buckets of each backup`,
+    );
   return chosen;
 }
 
@@ -173,7 +177,10 @@ async function checkInterims(client: RingraftClient, wanted: readonly Wanted[]):
   const { buckets } = await fetchBuckets(client, managerMs);
   const gone = wanted.find(({ interim }) => liveBucket(buckets, interim) === undefined);
   if (gone === undefined) return;
-  throw new RingraftError('CONFLICT', `nothing was restored: another restore, or somebody, removed ${gone.interim}`);
+  throw new RingraftError(
+    'CONFLICT',
+    `nothing was restored: another restore or an administrator removed the temporary bucket ${gone.interim}. Make sure that no other restore is running, and try again`,
+  );
 }
 
 /** Renames the buckets one at a time. An error lists those that were already restored. */
@@ -185,7 +192,7 @@ async function renameInterims(client: RingraftClient, wanted: readonly Wanted[])
     } catch (cause) {
       if (!isRingraftError(cause)) throw cause;
       // The rename may have succeeded: if its response is lost, the retry no longer finds the temporary bucket.
-      const message = `${messageOf(cause)}; restored: ${[...named, `perhaps ${name}`].join(', ')}`;
+      const message = `${messageOf(cause)}; buckets restored so far: ${[...named, `perhaps ${name}`].join(', ')}`;
       throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
     }
     named.push(name);
@@ -218,8 +225,10 @@ async function checkNames(
     const isAlike = known?.ordered === bucket.ordered;
     if (known === undefined || (replaces && isAlike)) continue;
     for await (const _ of client.scan(name, { keysOnly: true, limit: 1 })) {
-      const how = isAlike ? 'replace it' : 'only one of the two is ordered, so remove it';
-      const message = `there is a bucket ${name} already, and it has keys: ${how}, or restore under another name`;
+      const how = isAlike
+        ? 'Use --replace'
+        : 'It cannot be replaced, because only one of the two buckets is ordered. Remove it first';
+      const message = `bucket ${name} already exists and has keys. ${how}, or restore under another name with --as`;
       throw new RingraftError('CONFLICT', message);
     }
   }

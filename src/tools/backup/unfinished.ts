@@ -113,7 +113,10 @@ export class Unfinished {
       if (now === undefined) return false;
       if (now.state.beat === undefined) return true;
       if (now.state.beat === beat) continue;
-      throw new RingraftError('BUSY', `backup ${this.id} is being taken at this moment, by another kvctl`);
+      throw new RingraftError(
+        'BUSY',
+        `another kvctl is writing backup ${this.id} to this directory. Wait until it has finished`,
+      );
     }
     return true;
   }

@@ -15,7 +15,7 @@ function exchange(socketPath: string, path: string, body: string, timeoutMs: num
       response.on('end', () => resolve(Buffer.concat(chunks).toString()));
       response.on('error', reject);
     });
-    sent.on('timeout', () => sent.destroy(new Error(`no answer within ${timeoutMs} ms`)));
+    sent.on('timeout', () => sent.destroy(new Error(`timed out after ${timeoutMs} ms`)));
     sent.on('error', reject);
     sent.end(body);
   });
@@ -30,7 +30,7 @@ async function ask(socketPath: string, operation: Operation, body: unknown, extr
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
     const neverSent = code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'EACCES';
-    throw new RingraftError('UNREACHABLE', `no fault server answers on ${socketPath}: ${messageOf(cause)}`, {
+    throw new RingraftError('UNREACHABLE', `cannot reach the fault server at ${socketPath}: ${messageOf(cause)}`, {
       happened: neverSent ? 'no' : 'unknown',
       cause,
     });

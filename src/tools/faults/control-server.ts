@@ -16,21 +16,23 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
   try {
     for await (const chunk of request as AsyncIterable<Buffer>) {
       bytes += chunk.length;
-      if (bytes > maxBodyBytes) throw new RingraftError('TOO_LARGE', `a request is ${maxBodyBytes} bytes at most`);
+      if (bytes > maxBodyBytes)
+        throw new RingraftError('TOO_LARGE', `the request must be at most ${maxBodyBytes} bytes`);
       chunks.push(chunk);
     }
     return bytes === 0 ? {} : JSON.parse(Buffer.concat(chunks).toString());
   } catch (cause) {
     if (isRingraftError(cause)) throw cause;
     // An aborted request ends up here too. The message does not fit it, but its client no longer reads the response.
-    throw new RingraftError('BAD_REQUEST', `this is no JSON: ${messageOf(cause)}`, { cause });
+    throw new RingraftError('BAD_REQUEST', `the request is not valid JSON: ${messageOf(cause)}`, { cause });
   }
 }
 
 async function answer(control: FaultControl, request: IncomingMessage): Promise<Answer> {
   try {
     const operation = operations.find((each) => request.method === 'POST' && request.url === `/${each}`);
-    if (operation === undefined) throw new RingraftError('BAD_REQUEST', `${request.method} ${request.url} is nothing`);
+    if (operation === undefined)
+      throw new RingraftError('BAD_REQUEST', `unknown request ${request.method} ${request.url}`);
     return { result: await perform(control, operation, await readBody(request)) };
   } catch (error) {
     if (!isRingraftError(error)) throw error;
@@ -58,7 +60,7 @@ export type ControlServer = { close(): Promise<void> };
  */
 export async function serveFaultControl(control: FaultControl, socketPath: string): Promise<ControlServer> {
   if (await isAnswered(socketPath)) {
-    throw new RingraftError('CONFLICT', `a fault server listens on ${socketPath} already`);
+    throw new RingraftError('CONFLICT', `a fault server is already listening on ${socketPath}`);
   }
   rmSync(socketPath, { force: true });
   // An error that is not a `RingraftError` is a bug, and ends the process.

@@ -7,6 +7,7 @@
  * 2. With `mustShow`, a fault whose effect cannot be observed is undone and reported as an error.
  */
 import { assertNever, messageOf, RingraftError } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
 import { mergeNodeFaults, type NodeFaults } from '../../protocol/node-faults/index.js';
 import type { FaultTarget } from './fault-target.js';
 import type { LedgerEntry } from './ledger.js';
@@ -75,7 +76,7 @@ export async function healAll(ground: FaultTarget): Promise<readonly LedgerEntry
     await removeFault(ground, entry).catch((error: unknown) => failures.push(`${entry.id}: ${messageOf(error)}`));
   }
   await ground.control?.heal();
-  if (failures.length > 0) throw new RingraftError('UNREACHABLE', `not healed: ${failures.join('; ')}`);
+  if (failures.length > 0) throw new RingraftError('UNREACHABLE', `cannot heal some faults: ${failures.join('; ')}`);
   return entries;
 }
 
@@ -83,12 +84,12 @@ export async function healAll(ground: FaultTarget): Promise<readonly LedgerEntry
 function check({ nodes, control }: FaultTarget, spec: FaultSpec): void {
   for (const node of nodesOf(spec)) {
     if (!nodes.includes(node)) {
-      throw new RingraftError('BAD_REQUEST', `there is no node ${node} here; there are ${nodes.join(', ')}`);
+      throw new RingraftError('BAD_REQUEST', `node ${node} not found. The local cluster has ${nodes.join(', ')}`);
     }
   }
   if (control === undefined && needsTopology(spec)) {
-    const how = 'start one with `kvctl up --topology clustered`';
-    throw new RingraftError('BAD_REQUEST', `${spec.kind} needs a cluster with a nats-server for each node: ${how}`);
+    const how = 'Start one with `kvctl up --topology clustered`';
+    throw new RingraftError('BAD_REQUEST', `${spec.kind} requires a cluster with a nats-server for each node. ${how}`);
   }
 }
 
@@ -213,23 +214,23 @@ async function firstOf(
 }
 
 const notSeen = (what: string): RingraftError =>
-  new RingraftError('TIMEOUT', `${what}: tried, but nothing shows it`, { happened: 'unknown' });
+  new RingraftError('TIMEOUT', `${what}: timed out waiting for it to take effect`, { happened: 'unknown' });
 
 async function untilEnded(ground: FaultTarget, endpoint: Endpoint): Promise<void> {
   const look = (): string | undefined => (ground.processes.conditionOf(endpoint) === 'ended' ? 'ended' : undefined);
-  if ((await firstOf(ground, look, endTimeoutMs)) === undefined) throw notSeen(`the end of ${endpoint}`);
+  if ((await firstOf(ground, look, endTimeoutMs)) === undefined) throw notSeen(`stopping ${endpoint}`);
 }
 
 /** Prepares the check before the fault is injected, since most checks compare with the earlier state. */
 async function witnessOf(ground: FaultTarget, spec: FaultSpec): Promise<Witness> {
   const { processes } = ground;
   const conditionIs = (endpoint: Endpoint, wanted: string, evidence: string): Witness => {
-    if (processes.conditionOf(endpoint) === 'ended') throw new RingraftError('CONFLICT', `${endpoint} does not run`);
+    if (processes.conditionOf(endpoint) === 'ended') throw new RingraftError('CONFLICT', `${endpoint} is not running`);
     return () => (processes.conditionOf(endpoint) === wanted ? evidence : undefined);
   };
   switch (spec.kind) {
     case 'kill':
-      return conditionIs(spec.node, 'ended', `the process of ${spec.node} is gone`);
+      return conditionIs(spec.node, 'ended', `the process of ${spec.node} has exited`);
     case 'pause':
       return conditionIs(spec.node, 'stopped', `the process of ${spec.node} is stopped`);
     case 'broker-restart':
@@ -272,12 +273,13 @@ async function cutWitness(ground: FaultTarget, spec: FaultSpec): Promise<Witness
   if (control === undefined) return () => undefined;
   const cut = new Set(linkEffectsOf(spec, ground.nodes).map(linkText));
   const open = (await control.probe(probeMs)).filter((reach) => reach.reached && cut.has(linkText(reach)));
-  if (open.length === 0) throw new RingraftError('CONFLICT', 'no message passes there already: heal first');
+  if (open.length === 0)
+    throw new RingraftError('CONFLICT', 'these links are already blocked. Run `kvctl fault heal` first');
   const watched = new Set(open.map(linkText));
   return async () => {
     const reaches = await control.probe(probeMs);
     const left = reaches.filter((reach) => reach.reached && watched.has(linkText(reach)));
-    return left.length === 0 ? `no message passes any more: ${listed([...watched])}` : undefined;
+    return left.length === 0 ? `messages are blocked: ${listed([...watched])}` : undefined;
   };
 }
 
@@ -320,7 +322,7 @@ async function resetWitness(ground: FaultTarget, nodes: readonly [string, string
   const [from, to] = nodes.map(brokerOf) as [Endpoint, Endpoint];
   return async () => {
     const ended = (await ground.control?.reset([{ from, to }])) ?? 0;
-    return ended > 0 ? `${ended} connections between ${from} and ${to} were reset` : undefined;
+    return ended > 0 ? `reset ${counted(ended, 'connection')} between ${from} and ${to}` : undefined;
   };
 }
 
@@ -329,14 +331,15 @@ async function slowConsumerWitness(ground: FaultTarget, node: string): Promise<W
   const startedMs = ground.nowMs();
   return () => {
     const { slow, stale, givenUp } = ground.dropsOf(node);
-    if (slow > before.slow) return `${brokerOf(node)} dropped ${slow - before.slow} connections of ${node} as too slow`;
-    if (stale > before.stale) return `${brokerOf(node)} dropped a connection of ${node} that answers no more`;
+    if (slow > before.slow)
+      return `${brokerOf(node)} dropped ${counted(slow - before.slow, 'connection')} of ${node} as too slow`;
+    if (stale > before.stale) return `${brokerOf(node)} dropped a connection of ${node} that stopped responding`;
     // If traffic is too low to fill the buffers, the node disconnects before the broker drops it. That counts as
     // evidence only after `slowConsumerGraceMs`.
     const isInGracePeriod = ground.nowMs() - startedMs < slowConsumerGraceMs;
     return isInGracePeriod || givenUp === before.givenUp
       ? undefined
-      : `${node} heard nothing of ${brokerOf(node)} and gave it up`;
+      : `${node} received nothing from ${brokerOf(node)} and disconnected`;
   };
 }
 
@@ -346,10 +349,13 @@ async function nodeFaultWitness(
 ): Promise<Witness> {
   const { node } = spec;
   const disk = diskToFill(ground, spec);
-  if (disk !== undefined) return () => (disk.isFull ? `the file system of ${node} has no room` : undefined);
+  if (disk !== undefined) return () => (disk.isFull ? `the file system of ${node} is full` : undefined);
   const before = await ground.nodeFaultsSeen(node);
   if (before === undefined) {
-    throw new RingraftError('BAD_REQUEST', `${node} does not take faults: it was started without --faults`);
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `cannot inject this fault into ${node}: it is not running, or was started without --faults`,
+    );
   }
   return async () => {
     const seen = await ground.nodeFaultsSeen(node);
@@ -357,11 +363,11 @@ async function nodeFaultWitness(
     switch (spec.kind) {
       case 'disk-full': {
         const refused = seen.refusedWrites - before.refusedWrites;
-        return refused > 0 ? `${refused} writes of ${node} were refused for want of space` : undefined;
+        return refused > 0 ? `${counted(refused, 'write')} of ${node} failed because the disk is full` : undefined;
       }
       case 'disk-slow': {
         const delayed = seen.delayedWrites - before.delayedWrites;
-        return delayed > 0 ? `${delayed} writes of ${node} took ${spec.delayMs} ms longer` : undefined;
+        return delayed > 0 ? `${counted(delayed, 'write')} of ${node} took ${spec.delayMs} ms longer` : undefined;
       }
       case 'clock-jump': {
         const movedMs = (seen.inForce.clockOffsetMs ?? 0) - (before.inForce.clockOffsetMs ?? 0);

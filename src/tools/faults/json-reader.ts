@@ -30,7 +30,7 @@ export class JsonReader {
   }
 
   text(): string {
-    if (typeof this.value !== 'string' || this.value === '') throw this.refusal('a text');
+    if (typeof this.value !== 'string' || this.value === '') throw this.refusal('a non-empty string');
     return this.value;
   }
 
@@ -57,6 +57,6 @@ export class JsonReader {
   }
 
   private refusal(wanted: string): RingraftError {
-    return new RingraftError(this.code, `${this.path}: has to be ${wanted}`);
+    return new RingraftError(this.code, `${this.path}: must be ${wanted}`);
   }
 }

@@ -22,7 +22,7 @@ export class LinkFaults implements FaultControl {
   inject(fault: LinkFault): Promise<void> {
     return this.inOrder(async () => {
       if (this.faults.some(({ id }) => id === fault.id)) {
-        throw new RingraftError('CONFLICT', `there is a fault ${fault.id} already`, { fields: { id: fault.id } });
+        throw new RingraftError('CONFLICT', `fault ${fault.id} already exists`, { fields: { id: fault.id } });
       }
       this.checkLinks(fault.effects);
       for (const { effect } of fault.effects) checkEffect(effect);
@@ -87,7 +87,7 @@ export class LinkFaults implements FaultControl {
   private checkLinks(links: readonly Link[]): void {
     for (const link of links) {
       if (this.backEnd.links.some((each) => isSameLink(each, link))) continue;
-      throw new RingraftError('BAD_REQUEST', `there is no link ${link.from} -> ${link.to}`);
+      throw new RingraftError('BAD_REQUEST', `link ${link.from} -> ${link.to} not found`);
     }
   }
 }

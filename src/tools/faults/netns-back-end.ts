@@ -42,11 +42,14 @@ class NetnsBackEnd implements LinkBackEnd {
     for (const link of effects) {
       const { from, to, effect } = link;
       if (this.isLocal(link) && (isDelay(effect) || effect.bytesPerSecond !== undefined)) {
-        const message = `${from} -> ${to} is inside one network namespace: it can be cut or lose, nothing else`;
+        const message = `${from} -> ${to} is inside one network namespace, so it cannot be delayed or throttled. Block it or add packet loss instead`;
         throw new RingraftError('BAD_REQUEST', message);
       }
       if (isDelay(effect) && !(await this.canDelay())) {
-        throw new RingraftError('BAD_REQUEST', 'this kernel cannot delay packets: it lacks netem (sch_netem)');
+        throw new RingraftError(
+          'BAD_REQUEST',
+          'this kernel cannot delay packets: it lacks netem. Load the module sch_netem',
+        );
       }
     }
   }
@@ -72,7 +75,7 @@ class NetnsBackEnd implements LinkBackEnd {
         const command = ['ip', 'netns', 'exec', here.namespace, 'ss', '-HntK', 'state', 'established', ...filter];
         const { code, stdout, stderr } = await this.run(command);
         if (code !== 0 || /not supported/i.test(stderr)) {
-          throw new RingraftError('BAD_REQUEST', `this kernel cannot end connections (ss -K): ${stderr.trim()}`);
+          throw new RingraftError('BAD_REQUEST', `this kernel cannot reset connections (ss -K): ${stderr.trim()}`);
         }
         for (const line of stdout.split('\n')) {
           const ends = connectionOf(line);

@@ -54,7 +54,7 @@ export function overlaps(one: string, other: string): boolean {
  */
 export function planNetns(nodes: readonly string[], occupied: readonly string[], random: Random): NetnsPlan {
   if (nodes.length > maxHosts) {
-    throw new RingraftError('BAD_REQUEST', `network namespaces take ${maxHosts} hosts at most`);
+    throw new RingraftError('BAD_REQUEST', `a cluster in network namespaces can have at most ${maxHosts} nodes`);
   }
   const id = random.nextU32().toString(16).padStart(8, '0');
   for (let tried = 0; tried < tries; tried++) {
@@ -78,5 +78,8 @@ export function planNetns(nodes: readonly string[], occupied: readonly string[],
       })),
     };
   }
-  throw new RingraftError('BAD_REQUEST', 'every network of 10.0.0.0/8 overlaps with one this machine has a route to');
+  throw new RingraftError(
+    'BAD_REQUEST',
+    'cannot find a free subnet for the network namespaces: the routes of this machine cover 10.0.0.0/8',
+  );
 }

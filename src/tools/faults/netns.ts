@@ -74,7 +74,7 @@ export async function setUpNetns(plan: NetnsPlan, run: CommandRunner = runComman
   } catch (cause) {
     await tearDownNetns(plan, run).catch(() => {});
     if (!isRingraftError(cause)) throw cause;
-    const message = `network namespaces take root on Linux with iproute2: ${cause.message}`;
+    const message = `network namespaces require Linux, iproute2 and root privileges: ${cause.message}`;
     throw new RingraftError('BAD_REQUEST', message, { cause });
   }
 }
@@ -95,12 +95,13 @@ export async function tearDownNetns(plan: NetnsPlan, run: CommandRunner = runCom
     const { code, stderr } = await run(command);
     if (code !== 0 && !isGone(stderr)) failures.push(`\`${command.join(' ')}\`: ${stderr.trim()}`);
   }
-  if (failures.length > 0) throw new RingraftError('BAD_REQUEST', `not all was removed: ${failures.join('; ')}`);
+  if (failures.length > 0)
+    throw new RingraftError('BAD_REQUEST', `cannot remove all network namespaces and links: ${failures.join('; ')}`);
 }
 
 export function netnsHost({ hosts }: NetnsPlan, node: string): NetnsHost {
   const found = hosts.find((host) => host.node === node);
-  if (found === undefined) throw new RingraftError('BAD_REQUEST', `there is no namespace of ${node}`);
+  if (found === undefined) throw new RingraftError('BAD_REQUEST', `node ${node} has no network namespace`);
   return found;
 }
 

@@ -19,11 +19,11 @@ const listed = (hosts: readonly Host[]): string => hosts.join(', ');
 function requireDistinct(hosts: readonly Host[], least: number): void {
   const twice = hosts.find((host, at) => hosts.indexOf(host) !== at);
   if (twice !== undefined) throw refuse(`${twice} is named twice`);
-  if (hosts.length < least) throw refuse(`this takes at least ${least} hosts, there are ${hosts.length}`);
+  if (hosts.length < least) throw refuse(`this fault requires at least ${least} nodes, not ${hosts.length}`);
 }
 
 function requireKnown(hosts: readonly Host[], host: Host): void {
-  if (!hosts.includes(host)) throw refuse(`there is no host ${host}; there are ${listed(hosts)}`);
+  if (!hosts.includes(host)) throw refuse(`node ${host} not found. The nodes are ${listed(hosts)}`);
 }
 
 const between = (from: Host, to: Host, effect: LinkEffect): LinkFault['effects'][number] => ({
@@ -54,7 +54,7 @@ export function split(groups: readonly (readonly Host[])[]): FaultPlan {
   const hosts = groups.flat();
   requireDistinct(hosts, 2);
   const filled = groups.filter((group) => group.length > 0);
-  if (filled.length < 2) throw refuse('a split takes at least two groups');
+  if (filled.length < 2) throw refuse('a split requires at least two groups');
   const groupOf = new Map(filled.flatMap((group, at) => group.map((host) => [host, at] as const)));
   return {
     description: filled.map(listed).join(' | '),

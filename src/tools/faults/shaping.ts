@@ -61,7 +61,7 @@ const maxDelayMs = 86_400_000;
 
 function checkNumber(name: string, value: number | undefined, least: number, most: number): void {
   if (value === undefined || (Number.isFinite(value) && value >= least && value <= most)) return;
-  throw new RingraftError('BAD_REQUEST', `${name} is ${value}: it has to be from ${least} to ${most}`);
+  throw new RingraftError('BAD_REQUEST', `${name} must be from ${least} to ${most}, not ${value}`);
 }
 
 /** Throws BAD_REQUEST if a value is out of range. */

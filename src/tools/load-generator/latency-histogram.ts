@@ -61,7 +61,7 @@ export class LatencyHistogram {
   }
 
   record(micros: number): void {
-    if (Number.isNaN(micros)) throw new RangeError('a latency that is no number');
+    if (Number.isNaN(micros)) throw new RangeError('the latency must be a number, not NaN');
     const whole = Math.round(micros);
     const bucket = bucketOf(whole);
     if (bucket >= this.counts.length) this.growTo(bucket);

@@ -8,6 +8,7 @@
  *    source's own count must therefore confirm what was read.
  */
 import { afterEffect, firstFeatureLevel, isRingraftError, RingraftError } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import { KeyChange, type MapBucket } from '../../protocol/wire/index.js';
 import { type Compared, Comparison, type ComparisonParts } from './comparison.js';
@@ -91,7 +92,7 @@ class Move {
       compared = await this.compare(await this.catchUp(switchOver === undefined ? 'copying' : 'draining'));
     const { withExtras, delivered: _, ...found } = compared ?? nothingCompared;
     if (withExtras > 0)
-      note(`the application's headers, or a marker's payload or TTL, are not copied: ${withExtras} versions`);
+      note(`custom headers, or the payload or TTL of a marker, were not copied for ${counted(withExtras, 'version')}`);
     const outcome = compared === undefined ? 'changing' : found.differenceCount > 0 ? 'different' : 'equal';
     return { outcome, resumedAfter, revision: this.revision, copied: this.copied, dropped: this.dropped, ...found };
   }
@@ -104,10 +105,13 @@ class Move {
     const info = await this.sides.sourceInfo();
     const refused = (why: string) => new RingraftError('CONFLICT', `bucket ${bucket.name} ${why}`);
     const other = otherSettings(info.config, bucket).find(({ isDecisive }) => isDecisive);
-    if (other !== undefined) throw refused(`would retain other versions, since the source was changed: ${other.text}`);
+    if (other !== undefined)
+      throw refused(
+        `no longer has the retention settings of its source: ${other.text}. Make them equal with kvctl bucket config, and run this again`,
+      );
     if (this.revision <= info.state.last_seq) return info;
-    const revisions = `has revision ${this.revision}, and the source only ${info.state.last_seq}`;
-    throw refused(`${revisions}: the source has lost writes or was restored. Remove the bucket, and move in again`);
+    const revisions = `is at revision ${this.revision}, but the source is only at ${info.state.last_seq}`;
+    throw refused(`${revisions}: the source has lost writes or was restored. Remove the bucket, and run this again`);
   }
 
   /** Copies at least what the source has now, and returns that state. */
@@ -140,7 +144,10 @@ class Move {
       const isDone = count > 0 && count === sent.length;
       this.revision = isDone ? (sent.at(-1) as SourceVersion).revision : (await sides.targetHead()).revision;
       if (this.revision < before)
-        throw new RingraftError('CONFLICT', `bucket ${sides.bucket.name} was rolled back meanwhile`);
+        throw new RingraftError(
+          'CONFLICT',
+          `bucket ${sides.bucket.name} was rolled back during the copy. Run this again`,
+        );
       this.copied += sent.filter(({ revision }) => revision <= this.revision).length;
       if (error === undefined || isRingraftError(error, 'CONFLICT') || this.revision > before) continue;
       const isFull = isRingraftError(error, 'BUCKET_FULL');
@@ -242,7 +249,8 @@ export async function moveIn(parts: MoveInParts): Promise<MoveInResult> {
   try {
     const { map } = await client.map(timeoutMs);
     const bucket = await client.bucketNamed(name);
-    if (bucket.id !== id) throw new RingraftError('CONFLICT', `bucket ${name} was replaced meanwhile`);
+    if (bucket.id !== id)
+      throw new RingraftError('CONFLICT', `bucket ${name} was replaced by another bucket of that name. Run this again`);
     move = new Move(parts, bucket, info, map.level ?? firstFeatureLevel);
     return { isCreated, ...(await move.run()) };
   } catch (error) {

@@ -99,7 +99,7 @@ export class Sides {
     const page = await this.retrying(() => orderedCallsOf(this.parts.client).versions(this.bucket, after, maxCount));
     checkCopy(this.bucket, page.head);
     if (!page.isDiverged) return page;
-    throw new RingraftError('CONFLICT', `bucket ${this.bucket.name} was rolled back meanwhile`);
+    throw new RingraftError('CONFLICT', `bucket ${this.bucket.name} was rolled back during the copy. Run this again`);
   }
 
   async targetHead(): Promise<BucketHead> {

@@ -66,7 +66,8 @@ export function otherSettings(config: Config, bucket: MapBucket): readonly { tex
   const here = { history, ttlMs, maxBytes, maxValueBytes, markerTtlMs, description, metadata };
   return Object.entries(settingsOf(config)).flatMap(([name, there]) => {
     const own = here[name as keyof typeof here];
-    const values = typeof own === 'number' ? `is ${own} here and ${there} in JetStream` : "differs from JetStream's";
+    const values =
+      typeof own === 'number' ? `is ${own} in Ringraft and ${there} in JetStream` : "differs from JetStream's";
     const isDecisive = name === 'history' || name === 'ttlMs';
     return isDeepStrictEqual(own, there) ? [] : [{ text: `${name} ${values}`, isDecisive }];
   });
@@ -75,23 +76,28 @@ export function otherSettings(config: Config, bucket: MapBucket): readonly { tex
 function checkSource({ config, state, isRingraft }: JetStreamInfo, note: TargetParts['note']): void {
   const refused = (why: string) => new RingraftError('BAD_REQUEST', `stream ${config.name} cannot be moved in: ${why}`);
   const { history } = settingsOf(config);
-  if (isRingraft) throw refused('Ringraft answers for it, not JetStream. Name the source with --from or --domain');
-  if (isSet(config.mirror)) throw refused('it is a mirror; move its origin instead');
+  if (isRingraft) throw refused('it is served by Ringraft, not JetStream. Name the source with --from or --domain');
+  if (isSet(config.mirror)) throw refused('it is a mirror. Move in the bucket that it mirrors instead');
   // A consumer would remove messages from any other kind of stream.
-  if (config.retention !== 'limits') throw refused(`its retention is ${config.retention}, not limits`);
+  if (config.retention !== 'limits') throw refused(`its retention policy must be limits, not ${config.retention}`);
   if (history === 0 || history > maxOf('history'))
-    throw refused(`its history is ${history || 'unlimited'}, and that of a bucket is at most ${maxOf('history')}`);
-  if (state.last_seq >= 2 ** 47) throw refused(`its revision is ${state.last_seq}, and that of a bucket is below 2^47`);
+    throw refused(
+      `its history is ${history || 'unlimited'}, but a bucket keeps at most ${maxOf('history')} versions per key`,
+    );
+  if (state.last_seq >= 2 ** 47)
+    throw refused(`its revision is ${state.last_seq}, but the revisions of a bucket must be below 2^47`);
   if (limitOf(config.max_msg_size) > maxOf('maxValueBytes'))
     note(`max_value_size is lowered from ${config.max_msg_size} to ${maxOf('maxValueBytes')}, the maximum of a bucket`);
   for (const field of uncopiedFields) if (isSet(config[field])) note(`the setting ${field} is not copied`);
 }
 
+const instead = 'Remove it, or choose another name and give the JetStream bucket with --source';
+
 /** Throws CONFLICT unless every revision of the bucket was copied. */
 export function checkCopy({ name }: MapBucket, { revision, replayedUpTo }: BucketHead): void {
   if (revision === replayedUpTo) return;
   const since = replayedUpTo === 0 ? '' : `, after revision ${replayedUpTo}`;
-  const message = `bucket ${name} has writes of its own${since}: remove it, or move in under another name`;
+  const message = `bucket ${name} has writes that were not copied from JetStream${since}. ${instead}`;
   throw new RingraftError('CONFLICT', message);
 }
 
@@ -105,7 +111,10 @@ async function create({ client, name, timeoutMs }: TargetParts, info: JetStreamI
   const unfit = bucketSettingList.find((each) => each.name in settings && !hasSettingType(each, settings[each.name]));
   if (unfit !== undefined) {
     const advice = `create ${name} with kvctl bucket create --ordered and the source's history and TTL, and run this again`;
-    throw new RingraftError('BAD_REQUEST', `the source's ${unfit.name} is not ${unfit.expected}: ${advice}`);
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `cannot copy the source's ${unfit.name}, which must be ${unfit.expected}. Instead, ${advice}`,
+    );
   }
   const command = { op: 'createBucket', name, ...own, metadata, ordered: true } as const;
   return (await runBucketCommand(client, command, timeoutMs)).bucket;
@@ -115,18 +124,18 @@ async function create({ client, name, timeoutMs }: TargetParts, info: JetStreamI
 async function adopt(parts: TargetParts, bucket: MapBucket, info: JetStreamInfo): Promise<boolean> {
   const { client, name, timeoutMs, note } = parts;
   const refused = (why: string) => new RingraftError('CONFLICT', `bucket ${name} ${why}`);
-  const instead = 'remove it, or move in under another name';
-  if (bucket.ordered !== true) throw refused(`is not ordered: ${instead}`);
-  if (bucket.mirror !== undefined) throw refused(`is a mirror: ${instead}`);
+  if (bucket.ordered !== true) throw refused(`already exists and is not ordered. ${instead}`);
+  if (bucket.mirror !== undefined) throw refused(`already exists and is a mirror. ${instead}`);
   const { head } = await orderedCallsOf(client).versions(bucket, 0, 0);
   checkCopy(bucket, head);
   const origin = bucket.metadata?.[originEntry];
   if (origin === undefined ? head.revision > 0 : origin !== originOf(info)) {
     const from = origin ?? 'a source that its metadata no longer names';
-    throw refused(`was copied from ${from}, not from ${originOf(info)}: ${instead}`);
+    throw refused(`was copied from ${from}, not from ${originOf(info)}. ${instead}`);
   }
   for (const { text, isDecisive } of otherSettings(info.config, bucket)) {
-    if (isDecisive) throw refused(`would retain other versions: ${text}. Change that with kvctl bucket config`);
+    if (isDecisive)
+      throw refused(`must have the retention settings of its source: ${text}. Change that with kvctl bucket config`);
     note(text);
   }
   if (origin !== undefined) return false;

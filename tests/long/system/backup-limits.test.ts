@@ -48,7 +48,7 @@ t.test('a rate limit is respected, and one that is too low is refused', async (t
   }
   const slowly = join(cluster.directory, 'slowly');
   const refused = await cluster.kvctl(['backup', 'create', slowly, '--rate', '5']);
-  t.match(refused, { code: 2, stderr: /--rate is at least 64KiB a second, not 5/ });
+  t.match(refused, { code: 2, stderr: /--rate must be at least 64KiB per second, not 5/ });
   const beganMs = performance.now();
   const { id } = JSON.parse(await cluster.output('backup', 'create', slowly, '--rate', '64KiB/s', '-o', 'json'));
   const seconds = (performance.now() - beganMs) / 1000;

@@ -21,11 +21,11 @@ t.test('a mirror whose source is gone reports what it has', async (t) => {
   t.not(refused.code, 0);
   t.match(refused.stderr, /--force/);
   const forced = await oslo.kvctl(['mirror', 'promote', 'copy', '-t', '10s', '--force']);
-  t.match(forced.stdout.toString(), /what came later is lost/);
+  t.match(forced.stdout.toString(), /later changes are lost/);
   const target = await oslo.client();
   t.equal((await target.get('copy', 'k'))?.value.toString(), 'v');
   await target.put('copy', 'k', 'mine');
   const restored = await oslo.output('backup', 'restore', backups, '--replace');
-  t.match(restored, `copy: 1 key; it was a mirror of ${from}, and is none now`);
+  t.match(restored, `copy: 1 key; it was a mirror of ${from}, and is now an independent bucket`);
   t.notMatch(restored, 'ringraft-mirrors', 'how far it was is not restored');
 });

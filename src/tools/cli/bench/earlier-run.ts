@@ -24,7 +24,7 @@ export type EarlierRun = z.infer<typeof earlierRunSchema>;
 /** Throws BAD_REQUEST, with the reason, if the text is not a benchmark result. */
 export function parseEarlierRun(text: string, source: string): EarlierRun {
   const refuse = (why: string, cause?: unknown): RingraftError =>
-    new RingraftError('BAD_REQUEST', `${source} is no result of kvctl bench -o json: ${why}`, { cause });
+    new RingraftError('BAD_REQUEST', `${source} must be the output of kvctl bench -o json: ${why}`, { cause });
   let input: unknown;
   try {
     input = JSON.parse(text);

@@ -34,8 +34,8 @@ export function liveLines({ title, nowMs, startMs, endMs, measurements, load }: 
   const doneMs = Math.min(nowMs, toMs) - fromMs;
   const bar = '█'.repeat(Math.floor((doneMs / Math.max(1, toMs - fromMs)) * barCells)).padEnd(barCells, '░');
   const seconds = `${Math.floor(doneMs / 1000)} of ${((toMs - fromMs) / 1000).toFixed(0)} s`;
-  const phase = !isWarm ? ' of warm-up' : nowMs > endMs ? ', waiting for the last answers' : '';
-  const waiting = load.waiting > 0 ? `, ${formatCount(load.waiting)} due and waiting` : '';
+  const phase = !isWarm ? ' of warm-up' : nowMs > endMs ? ', waiting for the last responses' : '';
+  const waiting = load.waiting > 0 ? `, ${formatCount(load.waiting)} queued` : '';
   const head = [
     `${title}  ${bar}  ${seconds}${phase}`,
     `${formatCount(load.inFlight)} in flight${waiting}; ${formatCount(failed)} failed, ${formatCount(unknown)} unknown`,

@@ -25,7 +25,7 @@ export function reportOf(result: BenchResult, colors: Colors): string {
     ...(result.rate === undefined ? [] : [`${rateLine(result.rate)}\n`]),
     ...minutesLines(result),
     ...(result.clientCpuCores < busyClientCores ? [] : [clientLine(result.clientCpuCores)]),
-    ...(result.isInterrupted ? [`interrupted: ${result.seconds.toFixed(1)} s were measured\n`] : []),
+    ...(result.isInterrupted ? [`interrupted after measuring for ${result.seconds.toFixed(1)} s\n`] : []),
   ].join('');
 }
 
@@ -57,7 +57,7 @@ function metricsTable(
 function rateLine({ asked, achieved, isKept, mostInFlight, mostWaiting, neverSent }: RateResult): string {
   const share = ((100 * achieved) / asked).toFixed(1);
   const kept = isKept ? 'the rate was kept' : 'the rate was not kept';
-  const never = neverSent === 0 ? '' : `; ${counted(neverSent, 'operation')} due and never sent`;
+  const never = neverSent === 0 ? '' : `; ${counted(neverSent, 'operation')} scheduled but never sent`;
   return `${kept}: ${formatCount(achieved)}/s of ${formatCount(asked)}/s (${share} %), at most ${formatCount(mostInFlight)} in flight and ${formatCount(mostWaiting)} waiting${never}`;
 }
 
@@ -71,7 +71,7 @@ function minutesLines({ minutes }: BenchResult): readonly string[] {
 }
 
 const clientLine = (cores: number): string =>
-  `kvctl itself used ${cores.toFixed(2)} cores: it may be what limits these figures\n`;
+  `kvctl itself used ${cores.toFixed(2)} cores, so it may be the bottleneck\n`;
 
 const metricNames: Readonly<Record<ComparedMetric, string>> = {
   perSecond: 'per second',

@@ -56,7 +56,7 @@ function pressureOf(args: Arguments): Pressure {
     if (maxInFlight !== undefined) {
       throw new RingraftError(
         'BAD_REQUEST',
-        '--max-in-flight goes with --rate; without it, --concurrency is in flight',
+        '--max-in-flight requires --rate. Without a fixed rate, use --concurrency',
       );
     }
     return {
@@ -67,7 +67,7 @@ function pressureOf(args: Arguments): Pressure {
   if (concurrency !== undefined) {
     throw new RingraftError(
       'BAD_REQUEST',
-      '--rate or --concurrency, not both; --max-in-flight limits what is in flight',
+      '--rate cannot be combined with --concurrency. To limit the operations in flight, use --max-in-flight',
     );
   }
   return {
@@ -102,7 +102,7 @@ async function withDefaultConsistency(
 
 async function show({ io, args }: Context, result: BenchResult, comparison: Comparison | undefined): Promise<void> {
   const warnings = comparison === undefined ? [] : comparisonWarnings(comparison, result.isInterrupted);
-  for (const warning of warnings) io.err.write(`warning: not the same: ${warning}\n`);
+  for (const warning of warnings) io.err.write(`warning: the runs are not comparable: ${warning}\n`);
   if (args.output === 'json') {
     await write(io.out, json({ ...result, ...(comparison === undefined ? {} : { change: comparison }) }));
     return;
@@ -111,7 +111,10 @@ async function show({ io, args }: Context, result: BenchResult, comparison: Comp
   await write(io.out, reportOf(result, colors));
   if (comparison === undefined) return;
   const { date, version } = comparison.earlier;
-  await write(io.out, `\nagainst the run of ${date} (version ${version}):\n${comparisonTable(comparison, colors)}`);
+  await write(
+    io.out,
+    `\ncompared with the run of ${date} (version ${version}):\n${comparisonTable(comparison, colors)}`,
+  );
 }
 
 export const bench: Command = {

@@ -8,7 +8,7 @@ import { reportFailure, UsageError } from '../frame/failure.js';
 import { nameArgument } from '../parts/bucket-settings.js';
 
 const progressEveryMs = 2000;
-const missingHint = `one cause of "only in JetStream": a key's oldest versions are dropped beyond 900,000 bytes in total\n`;
+const missingHint = `a possible cause of "only in JetStream": Ringraft drops a key's oldest versions once its history exceeds 900,000 bytes\n`;
 
 function progressText({ phase, revision, last, lagMs }: MoveProgress): string {
   const reached = `${phase}: revision ${formatCount(revision)}`;
@@ -56,7 +56,9 @@ async function move(context: Context, args: Arguments, switchOver: AbortSignal |
   const { io, clock, timeoutMs } = context;
   const name = text(args, 'name');
   if (context.isTyped('bucket') && context.args.bucket !== name)
-    throw new UsageError(`--bucket names another bucket than ${name}; the JetStream bucket is named with --source`);
+    throw new UsageError(
+      `--bucket ${context.args.bucket} conflicts with the bucket name ${name}. To name the JetStream bucket, use --source`,
+    );
   const source = optionalText(args, 'source') ?? name;
   const stream = await context.jetStreamStream(
     { bucket: source, domain: optionalText(args, 'domain') },
@@ -104,7 +106,10 @@ export const moveInCommand: Command = {
     if (!flag(args, 'follow')) return move(context, args, undefined);
     const { io } = context;
     context.outlastInterrupt();
-    const announce = () => io.err.write('switching over; another Ctrl-C stops this, and it can be run again\n');
+    const announce = () =>
+      io.err.write(
+        'switching over: copying the last writes, then comparing. Press Ctrl-C again to abort; the command can be repeated\n',
+      );
     io.signal.addEventListener('abort', announce);
     try {
       return await move(context, args, io.signal);

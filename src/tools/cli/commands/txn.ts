@@ -74,7 +74,7 @@ export const txn: Command = {
           'A missing key has revision 0.\n' +
           'Operations: get KEY, put KEY VALUE, del KEY, incr KEY [BY], append KEY VALUE, touch KEY.\n' +
           'put, incr, append and touch accept --ttl. Every write accepts --absent or --revision N.\n' +
-          'A line that ends with --bucket NAME is about a key of that bucket. Quote text that contains spaces.\n' +
+          'A line that ends with --bucket NAME uses a key of that bucket. Quote text that contains spaces.\n' +
           'Exit code 4 if a comparison fails and there is no else part, or if the condition of a write fails.',
       ),
   async run(context, args) {

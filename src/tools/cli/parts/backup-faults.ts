@@ -18,7 +18,9 @@ export const faultLabels: Readonly<Record<Fault['kind'], string>> = {
 
 export function warnOfPassedOver(io: Io, { passedOver, backup }: FoundChain): void {
   for (const id of passedOver) {
-    io.err.write(`kvctl: backup ${id} is newer than ${backup}, but not finished: it has no manifest\n`);
+    io.err.write(
+      `kvctl: using backup ${backup}, because the newer backup ${id} is not finished (it has no manifest)\n`,
+    );
   }
 }
 
@@ -38,6 +40,6 @@ export async function withOlderBackup(
   const older = await catalog?.newestSound(atMs, excluded);
   if (older === undefined) return error;
   const orPoint = pointsIn(catalog?.names ?? []).length > 0 ? ', or an earlier time with --at' : '';
-  const message = `${error.message}. Nothing was restored. For an older backup give --id ${older.id}${orPoint}`;
+  const message = `${error.message}. Nothing was restored. To restore an older backup, use --id ${older.id}${orPoint}`;
   return new RingraftError(error.code, message, { cause: error });
 }

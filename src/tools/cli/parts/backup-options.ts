@@ -42,7 +42,7 @@ export const plaintextOption = {
 export function allowsPlaintext(args: Arguments): boolean {
   if (!flag(args, 'plaintext')) return false;
   if (optionalText(args, 'keyFile') === undefined) return true;
-  throw new RingraftError('BAD_REQUEST', 'give --plaintext or --key-file');
+  throw new RingraftError('BAD_REQUEST', '--plaintext cannot be combined with --key-file. Use one of them');
 }
 
 function keyIn(path: string | undefined): Buffer | undefined {
@@ -51,7 +51,7 @@ function keyIn(path: string | undefined): Buffer | undefined {
     return sealKeyIn(readFileSync(path), path);
   } catch (error) {
     if (isRingraftError(error)) throw error;
-    throw new RingraftError('CONFIG', `the key file does not read: ${messageOf(error)}`, { cause: error });
+    throw new RingraftError('CONFIG', `cannot read --key-file: ${messageOf(error)}`, { cause: error });
   }
 }
 

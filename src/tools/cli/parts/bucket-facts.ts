@@ -10,7 +10,10 @@ export type BucketFacts = {
 };
 
 export const undescribed = (): RingraftError =>
-  new RingraftError('CONFIG', 'a node of release 0.2 cannot describe a bucket to an application: use an administrator');
+  new RingraftError(
+    'CONFIG',
+    "a node still runs release 0.2, which cannot report bucket settings to an application. Upgrade the nodes, or use an administrator's login",
+  );
 
 /** `key` is a key or key prefix that the command uses. An application that is limited to some keys must name one. */
 export async function bucketFacts(context: Context, name: string, key: Buffer = emptyBytes): Promise<BucketFacts> {

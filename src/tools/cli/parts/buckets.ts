@@ -65,7 +65,7 @@ function sizeLines({
 }: BucketSize): readonly (readonly [string, string])[] {
   if (problem !== undefined && keys === 0) return [['keys', `unknown: ${problem}`]];
   const bound = isComplete ? '' : 'at least ';
-  const reason = isComplete ? '' : ` (${problem ?? 'a longer --timeout counts all'})`;
+  const reason = isComplete ? '' : ` (${problem ?? 'use a longer --timeout to count all keys'})`;
   const scope = isCurrentOnly ? ' (keys and current values)' : '';
   return [
     ['keys', `${bound}${formatCount(keys)}${reason}`],
@@ -75,18 +75,17 @@ function sizeLines({
 
 function usedLine({ bytes, keys, part, fullest }: UsedOfBucket): string {
   const held = `${formatBytes(bytes)} in ${formatCount(keys)} ${keys === 1 ? 'key' : 'keys'}`;
-  const whose = part === 1 ? '' : ` on the ${Math.floor(100 * part)} % of the ring that leaders have told of`;
-  return `${held}${whose}; the fullest shard has ${Math.floor(100 * fullest)} % of its share`;
+  const whose = part === 1 ? '' : ` on the ${Math.floor(100 * part)} % of the ring whose leaders have reported`;
+  return `${held}${whose}; the fullest shard uses ${Math.floor(100 * fullest)} % of its share`;
 }
 
 function uniqueness(unique: boolean | undefined): string {
   if (unique === undefined) return '';
-  return unique ? ', unique' : ', not unique yet: kvctl bucket index again with --unique goes on';
+  return unique ? ', unique' : ', not unique yet: repeat kvctl bucket index with --unique to finish';
 }
 
 function indexLine({ name, on, built, unique }: IndexProgress): string {
-  const state =
-    built === null ? 'no node says how far it is' : built === 1 ? 'built' : `${Math.floor(100 * built)} % built`;
+  const state = built === null ? 'progress unknown' : built === 1 ? 'built' : `${Math.floor(100 * built)} % built`;
   return `${name} over ${on}, ${state}${uniqueness(unique)}`;
 }
 

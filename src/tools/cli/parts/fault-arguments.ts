@@ -14,10 +14,10 @@ export function parseGroups(words: readonly string[], nodes: readonly string[]):
     .filter((group) => group.length > 0);
   const named = groups.flat();
   const twice = named.find((node, at) => named.indexOf(node) < at);
-  if (twice !== undefined) throw wrong(`${twice} stands on two sides`);
+  if (twice !== undefined) throw wrong(`node ${twice} is named twice. Put each node in one group`);
   const rest = nodes.filter((node) => !named.includes(node));
   const all = rest.length > 0 ? [...groups, rest] : groups;
-  if (all.length < 2) throw wrong('a split has two sides at least: "n1,n2 | n3,n4,n5"');
+  if (all.length < 2) throw wrong('a split requires at least two groups, such as "n1,n2 | n3,n4,n5"');
   return all;
 }
 
@@ -26,7 +26,8 @@ export function parseDirection(words: readonly string[]): readonly [string, stri
   const [from, to, ...more] = words
     .flatMap((word) => word.split(/->|\s+/))
     .filter((word) => word !== '' && word !== '-');
-  if (from === undefined || to === undefined || more.length > 0) throw wrong('say from whom to whom: "n1 -> n2"');
+  if (from === undefined || to === undefined || more.length > 0)
+    throw wrong('the direction must name two nodes, such as "n1 -> n2"');
   return [from, to];
 }
 
@@ -34,7 +35,7 @@ export function parseDirection(words: readonly string[]): readonly [string, stri
 export function parseShare(text: string): number {
   const match = /^(\d+(?:\.\d+)?)\s*(%)?$/.exec(text.trim());
   const share = match === null ? Number.NaN : Number(match[1]) / (match[2] === undefined ? 1 : 100);
-  if (!(share >= 0 && share < 1)) throw wrong(`a share is 0% to 99%, not ${text}`);
+  if (!(share >= 0 && share < 1)) throw wrong(`the loss must be from 0% to 99%, not ${text}`);
   return share;
 }
 
@@ -42,14 +43,15 @@ export function parseShare(text: string): number {
 export function parseDelay(text: string): { readonly delayMs: number; readonly jitterMs: number } {
   const [delay = '', jitter] = text.split(/±|\+-|\+\/-/);
   const [delayMs, jitterMs] = [parseDuration(delay, 0), jitter === undefined ? 0 : parseDuration(jitter, 0)];
-  if (jitterMs > delayMs) throw wrong(`${text}: a delay cannot vary by more than itself`);
+  if (jitterMs > delayMs) throw wrong(`invalid delay ${text}: the jitter must not exceed the delay`);
   return { delayMs, jitterMs };
 }
 
 /** Parses a rate such as `64KiB`, in bytes per second. */
 export function parseRate(text: string): number {
   const bytes = parseByteRate(text);
-  if (bytes < 1) throw wrong(`${text}: at least a byte a second, or it would be a split`);
+  if (bytes < 1)
+    throw wrong(`the rate must be at least 1 byte per second, not ${text}. To block a link, use the fault split`);
   return bytes;
 }
 
@@ -68,5 +70,5 @@ export function leaderOf(word: string): number | undefined {
 
 /** Describes to the user how to undo the fault. */
 export function undoText(spec: FaultSpec, id: string): string {
-  return spec.kind === 'reset' ? 'nothing: what was reset connects again by itself' : `kvctl fault heal ${id}`;
+  return spec.kind === 'reset' ? 'nothing: the nodes reconnect automatically' : `kvctl fault heal ${id}`;
 }

@@ -17,7 +17,11 @@ const seenTimeoutMs = 5000;
 const longMs = 3_600_000;
 
 export const faultGroundOf = (context: Context): FaultTarget =>
-  localFaultTarget(context.stateDirectory, requireLocal(context, 'faults are for clusters of `kvctl up`'), context);
+  localFaultTarget(
+    context.stateDirectory,
+    requireLocal(context, 'faults can only be injected into a local cluster, started with `kvctl up`'),
+    context,
+  );
 
 /** Resolves a node argument. `leader-of:7` means the current leader of shard 7. */
 export async function nodeMeant(context: Context, word: string): Promise<string> {
@@ -27,7 +31,8 @@ export async function nodeMeant(context: Context, word: string): Promise<string>
   const at = map.shards.findIndex(({ id }) => id === shard);
   if (at < 0) throw notInCluster(map.cluster, 'shard', shard);
   const leader = leaders[at] ?? null;
-  if (leader === null) throw new RingraftError('NO_LEADER', `shard ${shard} has no leader at the moment`);
+  if (leader === null)
+    throw new RingraftError('NO_LEADER', `shard ${shard} has no leader at the moment. Try again, or name a node`);
   return leader;
 }
 
@@ -56,8 +61,8 @@ export async function inject(context: Context, args: Arguments, spec: FaultSpec)
   }
   io.err.write(
     forMs === undefined
-      ? 'Ctrl-C heals it\n'
-      : `heals by itself after ${formatDuration(forMs)}; Ctrl-C heals it at once\n`,
+      ? 'press Ctrl-C to heal the fault\n'
+      : `the fault is healed after ${formatDuration(forMs)}, or when you press Ctrl-C\n`,
   );
   if (forMs !== undefined) await context.pause(forMs);
   // The timer keeps the event loop alive; nothing else does.
@@ -73,7 +78,7 @@ async function report(context: Context, { id, spec, description, evidence }: Inj
     await write(context.io.out, json({ id, fault: spec, description, seen: evidence ?? null, undo }));
     return;
   }
-  const seen = evidence ?? 'nothing shows it yet; some faults show only under load';
+  const seen = evidence ?? 'no effect yet; some faults take effect only under load';
   await write(context.io.out, `${id}: ${description}\nseen:  ${seen}\nundo:  ${undo}\n`);
 }
 

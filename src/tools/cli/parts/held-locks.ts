@@ -81,7 +81,7 @@ export async function runWhileHeld(context: Context, held: Held, words: readonly
     else job.pass(signal);
   });
   const end = (): void => {
-    io.err.write(`kvctl: ${held.name} was lost: the command is ended\n`);
+    io.err.write(`kvctl: lock ${held.name} was lost, and another client may hold it now. Terminating the command\n`);
     job.terminate();
   };
   try {
@@ -105,7 +105,7 @@ export async function holdOn(context: Context, held: Held): Promise<number> {
     }
   });
   if (!held.signal.aborted) return exitCodes.interrupted;
-  context.io.err.write(`kvctl: ${held.name} was lost\n`);
+  context.io.err.write(`kvctl: lock ${held.name} was lost, and another client may hold it now\n`);
   return exitCodes.conflict;
 }
 

@@ -19,12 +19,15 @@ import { endSalvage, findSurvivors, lackWords, levelOneWords } from './salvage.j
 export function warnOfLevelOne(io: Io, manifest: Manifest | undefined): void {
   if (manifest?.consistency !== 'one') return;
   const { id, leasedLeftOut = 0, missing } = manifest;
-  const leased = leasedLeftOut > 0 ? `, and left out ${counted(leasedLeftOut, 'key')} on a lease` : '';
+  const leased = leasedLeftOut > 0 ? `, and omits ${counted(leasedLeftOut, 'leased key')}` : '';
   io.err.write(
-    `kvctl: backup ${id} is not of one moment: ${levelOneWords}. It has no history and no leases${leased}\n`,
+    `kvctl: backup ${id} was taken with --consistency one: ${levelOneWords}. It has no history and no leases${leased}\n`,
   );
   if (missing !== undefined) io.err.write(`kvctl: backup ${id} is incomplete: ${lackWords(missing)}\n`);
 }
+
+export const silentNodesWarning = (nodes: readonly string[]): string =>
+  `${nodes.join(', ')} did not respond, so the backup lacks any leaderless writes that were stored only there`;
 
 /**
  * Suggests a sibling of the directory, quoted for a shell. A subdirectory would show up in listings of the directory.
@@ -40,9 +43,9 @@ export function placeBeside(directory: string): string {
 export async function levelOneConflict(context: Context, args: Arguments): Promise<RingraftError | undefined> {
   if (!(await hasOrdinaryBackups(storageIn(context, args)))) return undefined;
   const directory = text(args, 'directory');
-  const why = `${directory} holds ordinary backups, and a restore would prefer this one, which is not of one moment`;
+  const why = `${directory} holds regular backups, and a restore would prefer this newer one, which may be inconsistent`;
   const command = `kvctl backup create --consistency one ${placeBeside(directory)}`;
-  return new RingraftError('CONFLICT', `${why}. Give it a directory of its own, with your other options: ${command}`);
+  return new RingraftError('CONFLICT', `${why}. Use a separate directory, and keep your other options: ${command}`);
 }
 
 export async function createAtLevelOne(context: Context, args: Arguments, rate: number | undefined): Promise<number> {
@@ -62,7 +65,7 @@ export async function createAtLevelOne(context: Context, args: Arguments, rate: 
   await write(io.out, context.args.output === 'json' ? json(backupFields(manifest)) : line);
   warnOfLevelOne(io, manifest);
   if (manifest.silentNodes !== undefined) {
-    io.err.write(`kvctl: leaderless buckets lack what only ${manifest.silentNodes.join(', ')} had\n`);
+    io.err.write(`kvctl: ${silentNodesWarning(manifest.silentNodes)}\n`);
   }
   return endSalvage(context, survivors);
 }

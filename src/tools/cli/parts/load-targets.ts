@@ -27,7 +27,10 @@ export const targetOptions = (parser: Argv): Argv =>
 function processorShareIn(text: string): number {
   const percent = parseCount(text.replace(/ ?%$/, ''), '--target-cpu', minPercent);
   if (percent > 100)
-    throw new RingraftError('BAD_REQUEST', `--target-cpu is at most 100, not ${text}: a node works on one core`);
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `--target-cpu must be at most 100, not ${text}: it is a percentage of one core`,
+    );
   return percent / 100;
 }
 

@@ -12,5 +12,8 @@ export async function orderPartsOf(context: Context): Promise<MirrorCommandParts
 export async function askMirror(context: Context, name: string): Promise<MirroredBucket> {
   const { bucket } = await fetchBucket(await context.connect(), context.cluster, name, context.timeoutMs);
   if (isMirror(bucket)) return bucket;
-  throw new RingraftError('BAD_REQUEST', `bucket ${name} follows no other one`);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `bucket ${name} is not a mirror. List the mirrors with \`kvctl mirror status\``,
+  );
 }

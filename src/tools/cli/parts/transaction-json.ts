@@ -71,7 +71,7 @@ function bytesIn(fields: Fields, name: string): Buffer | undefined {
   const standard = base64.replaceAll(/\s/g, '').replaceAll('-', '+').replaceAll('_', '/');
   const bytes = decodeText(standard, 'base64', `field ${name}B64`);
   if (text === undefined || bytes.equals(Buffer.from(text))) return bytes;
-  throw badRequest(`${name} and ${name}B64 exclude each other, unless they are equal`, name);
+  throw badRequest(`${name} and ${name}B64 differ. Give only one of them`, name);
 }
 
 /**
@@ -99,7 +99,7 @@ const comparisonIn = (fields: Fields, warn: Warn): Fields =>
   partIn(fields, ofComparison, ['by', 'ttlMs', ...(fields.op === (fields.is ?? '=') ? ['op'] : [])], warn);
 
 function operationIn({ op: name, ...fields }: Fields, warn: Warn): Fields {
-  if (typeof name !== 'string') throw badRequest(`op is text, not ${described(name)}`, 'op');
+  if (typeof name !== 'string') throw badRequest(`op must be a string, not ${described(name)}`, 'op');
   const op = transactionWords.get(name) ?? name;
   const known = ofOperations.get(op);
   if (known === undefined) throw badRequest(unknownName('op', name, [...transactionWords.keys()]), 'op');
@@ -117,7 +117,7 @@ function listIn(
   return ((body[name] ?? []) as readonly unknown[]).map((item, at) => {
     try {
       if (isRecord(item)) return read(item, (message) => warn(`item ${at + 1} of "${name}": ${message}`));
-      throw badRequest(`an object is expected, not ${described(item)}`, name);
+      throw badRequest(`must be an object, not ${described(item)}`, name);
     } catch (error) {
       if (!(error instanceof RingraftError)) throw error;
       throw new RingraftError(error.code, `item ${at + 1} of "${name}": ${error.message}`, { fields: error.fields });
@@ -129,7 +129,7 @@ function bodyIn(text: string): Fields {
   try {
     return JSON.parse(text) as Fields;
   } catch (cause) {
-    throw new RingraftError('BAD_REQUEST', `the transaction is not JSON: ${messageOf(cause)}`, { cause });
+    throw new RingraftError('BAD_REQUEST', `the transaction is not valid JSON: ${messageOf(cause)}`, { cause });
   }
 }
 

@@ -8,7 +8,7 @@ export function noteTransactionLimits({ err }: Io, { applications }: SecuritySta
     const buckets = new Set(grants.map(({ bucket }) => bucket)).size;
     const limit = maxBucketsPerTransaction(grants);
     if (limit >= buckets) continue;
-    const fact = `a transaction of ${applicationUser(name)} may use ${counted(limit, 'bucket')} of its ${buckets}`;
-    err.write(`note: ${fact}; an application with fewer grants may combine more\n`);
+    const fact = `a transaction of ${applicationUser(name)} can use at most ${limit} of its ${counted(buckets, 'bucket')}`;
+    err.write(`note: ${fact}; to raise this limit, give the application fewer grants\n`);
   }
 }

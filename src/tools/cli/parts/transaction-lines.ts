@@ -46,7 +46,7 @@ function unquoted(text: string): string {
   if (!/^["']/.test(text)) return text;
   const parsed = parsedJson(text);
   if (typeof parsed === 'string' && isUnicode(parsed)) return parsed;
-  throw wrong('a quoted text must end with its closing quote, and have the escapes of JSON');
+  throw wrong('invalid quoted text. It must end with its closing quote, and use only JSON escapes');
 }
 
 /** A value may begin with an apostrophe, as `'90s` does, or have one inside a word between single quotes. */
@@ -60,18 +60,18 @@ function valueIn(text: string, { warn }: TextReader): string {
 function numberIn(text: string): number {
   const number = wholeNumber.test(text) ? Number(text) : Number.NaN;
   if (Number.isSafeInteger(number)) return number;
-  throw wrong(`${text} is not a whole number within 2^53`);
+  throw wrong(`${text} must be an integer between -2^53 and 2^53`);
 }
 
 function revisionIn(text: string): number {
   const revision = numberIn(text);
-  if (revision < 0) throw wrong('a revision is a whole number from 0');
+  if (revision < 0) throw wrong(`a revision must be 0 or greater, not ${text}`);
   return revision;
 }
 
 function keyIn(text: string, read: TextReader): Buffer {
   const key = read.key(unquoted(text));
-  if (key.length === 0) throw wrong('a key has at least one byte');
+  if (key.length === 0) throw wrong('the key must not be empty');
   return key;
 }
 
@@ -94,14 +94,15 @@ const beyondValue = /^"|^'.*'\s|\s(?:#|\/\/|&&|\|\|)\s|\s--[a-z]|\sthen\s+(?:get
 /** Parses the compared value, which is the rest of the line. */
 function operandIn(text: string, read: TextReader): string {
   const words = text.match(word) ?? [];
-  if (words.length === 0) throw wrong('nothing follows the sign; write "" for an empty value');
+  if (words.length === 0) throw wrong('a value is missing after the operator. Write "" for an empty value');
   if (typeof parsedJson(text) === 'object') return text;
   if (joinedComparison.test(text) || (words.length > 1 && beyondValue.test(text))) {
     throw wrong(
-      'words follow the compared value; quote a value that has blanks, and give each comparison its own line',
+      'unexpected text after the compared value. Quote a value that contains spaces, and put each comparison on its own line',
     );
   }
-  if (words.length > 1) read.warn(`all of ${JSON.stringify(text)} is the compared value`);
+  if (words.length > 1)
+    read.warn(`all of ${JSON.stringify(text)} is read as the value to compare. Quote it if that is intended`);
   return valueIn(text, read);
 }
 
@@ -112,19 +113,27 @@ export function comparisonIn(line: string, read: TextReader): TransactionCompari
   const [, given = rest, bucket] = bucketAtEnd.exec(rest) ?? [];
   const part = ofEtcd.get(name) ?? name;
   if (!['revision', 'value', 'number', ...absence].includes(part)) {
-    throw wrong('a comparison begins with revision(KEY), value(KEY) or number(KEY), and an empty line ends them');
+    throw wrong(
+      'a comparison must begin with revision(KEY), value(KEY) or number(KEY). Put an empty line between the comparisons and the operations',
+    );
   }
   // In `value(a) and value(b) = 1`, everything between the outer parentheses would be parsed as the key.
-  if (/^(?!["'])[^(]*\).*\(/.test(key)) throw wrong('a comparison has one key; quote a key that has parentheses');
+  if (/^(?!["'])[^(]*\).*\(/.test(key))
+    throw wrong('a comparison must have exactly one key. Quote a key that contains parentheses');
   const is = signs.get(sign);
-  if (is === undefined) throw wrong(`${sign} is none of ${comparisonSigns.join(' ')}; quote a value that begins so`);
+  if (is === undefined)
+    throw wrong(
+      `invalid operator ${sign}. Use one of ${comparisonSigns.join(' ')}, and quote a value that begins with such a character`,
+    );
   const compared = { key: keyIn(key, read), is, ...(bucket !== undefined && { bucket }) };
   const text = operandIn(given, read);
   if (part === 'revision') return { ...compared, revision: revisionIn(text) };
   if (part === 'value') return { ...compared, value: read.value(text) };
   if (part === 'number') return { ...compared, number: numberIn(text) };
   if (text === '0') return { ...compared, revision: 0 };
-  throw wrong(`${part}(...) is compared with 0 alone, which says that there is no such key`);
+  throw wrong(
+    `${part}(...) can only be compared with 0 (the key does not exist). Use revision(KEY) for other comparisons`,
+  );
 }
 
 const conditionFlags = ['--absent', '--revision'];
@@ -157,8 +166,8 @@ function takeFlags(words: string[]): ReadonlyMap<string, string> {
     const takesValue = flagsWithValue.includes(name);
     const value = takesValue ? (joined ?? words.splice(at, 1)[0]) : joined;
     if (flags.has(name)) throw wrong(`${name} is given twice`);
-    if (takesValue && value === undefined) throw wrong(`${name} takes a value`);
-    if (value !== undefined && switches.includes(name)) throw wrong(`${name} takes no value`);
+    if (takesValue && value === undefined) throw wrong(`${name} requires a value`);
+    if (value !== undefined && switches.includes(name)) throw wrong(`${name} does not accept a value`);
     flags.set(name, unquoted(value ?? ''));
   }
   return flags;
@@ -167,10 +176,10 @@ function takeFlags(words: string[]): ReadonlyMap<string, string> {
 function optionsIn(flags: ReadonlyMap<string, string>, name: string, op: TransactionWork['op']): object {
   const unknown = [...flags.keys()].find((flag) => flag !== '--bucket' && !flagsOf[op].includes(flag));
   if (unknown !== undefined) {
-    throw wrong(op === 'get' ? `get has no flag ${unknown}` : unknownName(`flag of ${name}`, unknown, flagsOf[op]));
+    throw wrong(op === 'get' ? `get does not accept ${unknown}` : unknownName(`flag of ${name}`, unknown, flagsOf[op]));
   }
   for (const pair of [conditionFlags, ['--ttl', '--forever']]) {
-    if (pair.every((flag) => flags.has(flag))) throw wrong(`${pair.join(' and ')} exclude each other`);
+    if (pair.every((flag) => flags.has(flag))) throw wrong(`${pair.join(' cannot be combined with ')}`);
   }
   const [ttl, revision, bucket] = [flags.get('--ttl'), flags.get('--revision'), flags.get('--bucket')];
   return {
@@ -190,20 +199,22 @@ export function operationIn(line: string, read: TextReader): TransactionWork {
   const op = transactionWords.get(name);
   if (op === undefined) {
     if (/^(if|then)$/i.test(name)) throw wrong(`leave out \`${name}\`: comparisons come first, then an empty line`);
-    if (isComparison(line)) throw wrong('comparisons come first, with no empty line between them');
-    throw wrong(`a transaction has ${[...transactionWords.keys()].join(', ')}, not ${name}`);
+    if (isComparison(line))
+      throw wrong('comparisons must come before the operations, with no empty line between two comparisons');
+    throw wrong(`unknown operation ${name}. Use one of ${[...transactionWords.keys()].join(', ')}`);
   }
   for (const text of words.filter((each) => /^--[a-z]/i.test(each)))
     read.warn(`${text} is read as a key or value, not as a flag`);
   const options = optionsIn(flags, name, op);
   if (op === 'put' || op === 'append') {
-    if (key === undefined || value === undefined || rest.length > 0) throw wrong(`${name} takes a key and a value`);
+    if (key === undefined || value === undefined || rest.length > 0)
+      throw wrong(`${name} requires exactly one key and one value. Quote text that contains spaces`);
     return { op, key: keyIn(key, read), value: read.value(valueIn(value, read)), ...options };
   }
   if (op === 'incr') {
-    if (key === undefined || rest.length > 0) throw wrong('incr takes a key, and an amount at most');
+    if (key === undefined || rest.length > 0) throw wrong('incr requires one key, optionally followed by an amount');
     return { op, key: keyIn(key, read), by: value === undefined ? 1 : numberIn(unquoted(value)), ...options };
   }
-  if (key === undefined || value !== undefined) throw wrong(`${name} takes a key alone`);
+  if (key === undefined || value !== undefined) throw wrong(`${name} requires exactly one key`);
   return { op, key: keyIn(key, read), ...options };
 }

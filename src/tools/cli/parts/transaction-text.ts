@@ -41,9 +41,13 @@ export function decodedText(bytes: Buffer): string {
     const lines = bytes.toString('latin1').split(lineEnd);
     const line = 1 + lines.findIndex((text) => !/^\s*#/.test(text) && !isUtf8(Buffer.from(text, 'latin1')));
     if (line === 0 && !markedEncoding(bytes)?.startsWith('utf-16')) return bytes.toString();
-    throw new RingraftError('BAD_REQUEST', `line ${line} is not UTF-8; other bytes need --value-encoding`, {
-      fields: { line },
-    });
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `line ${line} is not valid UTF-8. Write binary values in base64, and use --value-encoding base64`,
+      {
+        fields: { line },
+      },
+    );
   }
 }
 
@@ -94,12 +98,15 @@ function branchesOf(
     }
     throw wrongLine(
       line,
-      'to run this if a comparison fails, put a line `else` before it; to run it if all hold, leave one empty line',
+      'too many empty lines before this operation. To run it if all comparisons are true, leave one empty line; to run it otherwise, put a line `else` before it',
     );
   }
   const surplus = second !== undefined && second.emptyLinesBefore > 1 ? second : third;
   if (surplus === undefined) return [first.lines, second?.lines ?? []];
-  throw wrongLine(surplus.lines[0], 'a transaction has three parts with one empty line between them: if, then, else');
+  throw wrongLine(
+    surplus.lines[0],
+    'too many empty lines. A transaction has at most three parts (if, then, else), with one empty line between them',
+  );
 }
 
 const linesOf = (paragraphs: readonly Paragraph[]): Line[] => paragraphs.flatMap(({ lines }) => lines);
@@ -119,11 +126,14 @@ function partsOf(lines: readonly Line[], read: TextReader): readonly (readonly L
     const hasThreeParts =
       head?.emptyLinesBefore === 1 && last?.emptyLinesBefore === 1 && (surplus ?? elseLine) === undefined;
     if (hasThreeParts && (isReadOnly(last) || isClosed(last, lines))) {
-      read.warn(`line ${unreached.number} begins the else part, which is never done without a comparison`);
+      read.warn(`line ${unreached.number} begins the else part, which never runs, because there is no comparison`);
       return [[], head.lines, last.lines];
     }
     operationsIn(head?.lines ?? [], read);
-    throw wrongLine(unreached, 'this begins the else part, which is never done without a comparison');
+    throw wrongLine(
+      unreached,
+      'this begins the else part, which would never run. Add a comparison, or remove the empty line or `else` that separates it',
+    );
   }
   if (elseLine === undefined) return [head.lines, ...branchesOf(others, lines, read)];
   return [head.lines, linesOf(others), linesOf(paragraphsOf(lines.slice(elseLine.number)))];
@@ -136,7 +146,8 @@ function operationsIn(lines: readonly Line[], read: TextReader): readonly Transa
     if (work.op === 'get') return work;
     const key = `${work.bucket ?? ''} ${mapKey(work.key as Buffer)}`;
     const before = writtenOn.get(key);
-    if (before !== undefined) throw wrongLine(line, `a transaction writes a key once, and line ${before} writes it`);
+    if (before !== undefined)
+      throw wrongLine(line, `a transaction can write a key only once, and line ${before} already writes this key`);
     writtenOn.set(key, line.number);
     return work;
   });

@@ -92,7 +92,7 @@ test('a fault stays active beyond its hold time until it has been exercised', as
 test('the nemesis waits for slow links to carry messages before it partitions them, if time allows', async (t) => {
   for (const [readyMs, wanted] of [
     [60_000, /^seen split-1/],
-    [1000, /^failed no message passes there already/],
+    [1000, /^failed these links are already blocked/],
   ] as const) {
     const ground = new FakeGround(5);
     const { probe } = ground.control;
@@ -109,7 +109,7 @@ test('a fault that cannot be observed is reported as failed, never as seen', asy
   const { nemesis, events } = watched(ground, 1);
   await nemesis.step();
   t.is(events.length, 2);
-  t.regex(events[1] as string, /^failed split .* nothing shows it/);
+  t.regex(events[1] as string, /^failed split .* timed out waiting for it to take effect/);
 });
 
 test('an unsupported fault is skipped, and counts as neither failed nor seen', async (t) => {
@@ -117,7 +117,7 @@ test('an unsupported fault is skipped, and counts as neither failed nor seen', a
   const { nemesis, events } = watched(ground, 1);
   await nemesis.step();
   t.is(events.length, 2);
-  t.regex(events[1] as string, /^skipped split needs a cluster with a nats-server for each node/);
+  t.regex(events[1] as string, /^skipped split requires a cluster with a nats-server for each node/);
 });
 
 test('an abort heals the active fault at once', async (t) => {

@@ -6,7 +6,7 @@ import { openStorage } from '../../../../src/tools/backup-targets/index.js';
 
 test('a URL with an unknown scheme is not a directory', (t) => {
   for (const place of ['gs://b/x', 'az://b', 'file:///x', 'S3://b', 's3:/b']) {
-    t.throws(() => openStorage(place, { env: {} }), { message: /is not supported/ });
+    t.throws(() => openStorage(place, { env: {} }), { message: /unsupported backup location/ });
   }
 });
 

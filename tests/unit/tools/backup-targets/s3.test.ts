@@ -105,7 +105,7 @@ test('a persistent failure ends after 8 attempts, and the error says whether the
 test('the timeout for a hanging server is extended twice, and then the request fails', async (t) => {
   const { server, clock, files, replace } = await setUp(t);
   replace(() => {});
-  const failed = t.throwsAsync(files.get('a'), { code: 'UNREACHABLE', message: /sent nothing for 300 s/ });
+  const failed = t.throwsAsync(files.get('a'), { code: 'UNREACHABLE', message: /did not respond for 300 s/ });
   for (const [at, limitMs] of [20_000, 60_000, 300_000].entries()) {
     await until('the request has arrived', () => server.requests === at + 1);
     t.deepEqual(clock.expire(), [limitMs]);
@@ -164,7 +164,7 @@ test('a listing is either complete or an error, and its dates do not matter', as
   await t.throwsAsync(files.list(''), { message: /not an S3 response/ });
   for (const token of ['', '<NextContinuationToken>same</NextContinuationToken>']) {
     replace(respond(200, `<ListBucketResult><IsTruncated>true</IsTruncated>${token}${object}</ListBucketResult>`));
-    await t.throwsAsync(files.list(''), { message: /cut the listing short/ });
+    await t.throwsAsync(files.list(''), { message: /truncated the listing/ });
   }
 });
 
@@ -243,7 +243,7 @@ test('a folder may have any name', async (t) => {
     t.deepEqual(await files.get('a/1'), bytes);
     for (const name of names) await files.delete(name);
   }
-  t.throws(() => open('s3://backups/../other'), { code: 'CONFIG', message: /out of its bucket/ });
+  t.throws(() => open('s3://backups/../other'), { code: 'CONFIG', message: /leads outside the bucket/ });
 });
 
 test('an endpoint may have a path, and needs a scheme', async (t) => {
@@ -258,7 +258,7 @@ test('an endpoint may have a path, and needs a scheme', async (t) => {
 
 test('a URL is not treated as a local path by backups, imports and exports', async (t) => {
   for (const place of ['s3a://b', 'gcs:/b', 's3:host/b', 'sftp:user@host:/b']) {
-    t.throws(() => openStorage(place, { env: {} }), { code: 'CONFIG', message: /is not supported/ });
+    t.throws(() => openStorage(place, { env: {} }), { code: 'CONFIG', message: /unsupported backup location/ });
   }
   t.is(openStorage('./gs://b', { env: {} }).shown, './gs://b/');
   for (const args of [

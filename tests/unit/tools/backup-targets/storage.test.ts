@@ -59,7 +59,7 @@ test('a file appears in a directory under its name only when it is complete', as
   await files.delete('both');
   await t.throwsAsync(() => files.put('whole/below', Buffer.from('x')), { message: /whole\/below was not written/ });
   t.throws(() => sealKeyIn(Buffer.from('short'), 'k'), { message: /openssl/ });
-  await t.throwsAsync(() => files.get('../elsewhere'), { message: /is not called/ });
+  await t.throwsAsync(() => files.get('../elsewhere'), { message: /invalid file name/ });
 });
 
 test("a listing excludes nested backups and the file system's own entries", async (t) => {

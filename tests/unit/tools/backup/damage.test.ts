@@ -297,5 +297,5 @@ test('prune frees a bucket whose quota refuses every write', async (t) => {
 
 test('a chain ends after 30 increments', async (t) => {
   const { cluster, store } = await backupsOf(t, `F${'i'.repeat(30)}`, 1);
-  t.is((await cluster.create(store)).fullBecause, '30 backups stand on the last full one');
+  t.is((await cluster.create(store)).fullBecause, 'the last full backup already has 30 increments');
 });

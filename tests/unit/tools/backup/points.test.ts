@@ -47,7 +47,7 @@ async function archiveOf(backups: Readonly<Record<number, readonly number[]>>) {
 
 test('the last point before a time is found, with everything that it builds on', async (t) => {
   const { store, at } = await archiveOf({ 0: [10, 20, 30], 40: [50, 60], 100: [] });
-  await t.throwsAsync(at(-1), { code: 'NOT_FOUND', message: /of then, or before/ });
+  await t.throwsAsync(at(-1), { code: 'NOT_FOUND', message: /no backup found at or before 2026-/ });
   t.is(await at(0), '0 of 1');
   t.is(await at(9.9), '0 of 1');
   t.is(await at(10), '10 of 2');
@@ -58,7 +58,10 @@ test('the last point before a time is found, with everything that it builds on',
   t.is(await at(1000), '100 of 3');
   const [first] = pointsIn(await store.list(''));
   await store.delete(first?.name as string);
-  await t.throwsAsync(at(30), { code: 'CORRUPT', message: /builds on 2026-12-18T10:00:10.400Z, which is not there/ });
+  await t.throwsAsync(at(30), {
+    code: 'CORRUPT',
+    message: /builds on restore point 2026-12-18T10:00:10.400Z, which is missing/,
+  });
 });
 
 test('of two backups of the same second the later one is found', async (t) => {

@@ -90,7 +90,7 @@ test('an interrupted removal leaves nothing that counts as a backup, and the nex
   t.is((await findMoment(files, takenAtMs)).newest.manifest.id, (last as typeof old).id);
   await t.throwsAsync(findMoment(files, takenAtMs - 1), {
     code: 'NOT_FOUND',
-    message: /of then, or before/,
+    message: /no backup found at or before \d{4}-/,
   });
 });
 

@@ -23,8 +23,8 @@ test('groups are separated by a bar or given as separate arguments; unnamed node
   t.deepEqual(parseGroups(['n1,n2|n3,n4,n5'], nodes), halves);
   t.deepEqual(parseGroups(['n1,n2', 'n3, n4,n5'], nodes), halves);
   t.deepEqual(parseGroups(['n1,n2'], nodes), halves);
-  t.throws(() => parseGroups(['n1 | n1,n2'], nodes), { message: /n1 stands on two sides/ });
-  t.throws(() => parseGroups(['n1,n2,n3,n4,n5'], nodes), { message: /two sides at least/ });
+  t.throws(() => parseGroups(['n1 | n1,n2'], nodes), { message: /n1 is named twice/ });
+  t.throws(() => parseGroups(['n1,n2,n3,n4,n5'], nodes), { message: /at least two groups/ });
 });
 
 test('a one-way fault has a source and a destination', (t) => {
@@ -32,8 +32,8 @@ test('a one-way fault has a source and a destination', (t) => {
   t.deepEqual(parseDirection(['n1->n2']), ['n1', 'n2']);
   t.deepEqual(parseDirection(['n1', 'n2']), ['n1', 'n2']);
   t.deepEqual(parseDirection(['leader-of:3 -> n2']), ['leader-of:3', 'n2']);
-  t.throws(() => parseDirection(['n1']), { message: /from whom to whom/ });
-  t.throws(() => parseDirection(['n1', 'n2', 'n3']), { message: /from whom to whom/ });
+  t.throws(() => parseDirection(['n1']), { message: /must name two nodes/ });
+  t.throws(() => parseDirection(['n1', 'n2', 'n3']), { message: /must name two nodes/ });
 });
 
 test('percentages, delays, rates and offsets are parsed in their usual notations', (t) => {
@@ -44,9 +44,9 @@ test('percentages, delays, rates and offsets are parsed in their usual notations
   t.deepEqual(parseDelay('50ms±20ms'), { delayMs: 50, jitterMs: 20 });
   t.deepEqual(parseDelay('50ms+-20ms'), { delayMs: 50, jitterMs: 20 });
   t.deepEqual(parseDelay('1s'), { delayMs: 1000, jitterMs: 0 });
-  t.throws(() => parseDelay('10ms±20ms'), { message: /vary by more than itself/ });
+  t.throws(() => parseDelay('10ms±20ms'), { message: /jitter must not exceed the delay/ });
   t.is(parseRate('64KiB/s'), 65_536);
-  t.throws(() => parseRate('0'), { message: /at least a byte/ });
+  t.throws(() => parseRate('0'), { message: /at least 1 byte/ });
   t.is(parseOffset('+1h'), 3_600_000);
   t.is(parseOffset('-90s'), -90_000);
   t.is(parseOffset('2m'), 120_000);
@@ -63,7 +63,7 @@ test('kill stops a node and restarts it; ls, heal and probe report the current f
   t.like(JSON.parse(detached.out.toString()), {
     id: 'kill-1',
     fault: { kind: 'kill', node: 'n2' },
-    seen: 'the process of n2 is gone',
+    seen: 'the process of n2 has exited',
     undo: 'kvctl fault heal kill-1',
   });
   t.deepEqual(local.signals, ['SIGKILL n2']);
@@ -71,12 +71,12 @@ test('kill stops a node and restarts it; ls, heal and probe report the current f
   t.is((await local.run(['fault', 'heal', 'kill-9'])).code, 3);
   t.is((await local.run(['fault', 'heal'])).out.toString(), 'healed kill-1\n');
   t.true(local.runs('n2'));
-  t.regex((await local.run(['fault', 'ls'])).err, /no fault is in force/);
+  t.regex((await local.run(['fault', 'ls'])).err, /no active faults/);
   const lasting = await local.run(['fault', 'kill', 'leader-of:7', '--for', '1s']);
   t.is(lasting.code, 0, lasting.err);
   t.regex(
     lasting.out.toString(),
-    /kill-1: kill n1\nseen: {2}the process of n1 is gone\nundo: [^\n]*\nhealed kill-1\n$/,
+    /kill-1: kill n1\nseen: {2}the process of n1 has exited\nundo: [^\n]*\nhealed kill-1\n$/,
   );
 });
 

@@ -165,7 +165,7 @@ test('the kind of a bucket is chosen with --bucket-kind, or left open with --no-
 
 test('init says when an application cannot use all its buckets in one transaction', async (t) => {
   const { err } = await place(t).run('--app', `wide:${[...'abcdefghijk']}`, '--app', 'narrow:a,b');
-  t.deepEqual(err.match(/a transaction of .*?;/g), ['a transaction of app-wide may use 4 buckets of its 11;']);
+  t.deepEqual(err.match(/a transaction of .*?;/g), ['a transaction of app-wide can use at most 4 of its 11 buckets;']);
 });
 
 test('the text report names the grants of an application, not each of its subjects', async (t) => {

@@ -109,7 +109,7 @@ test('a doubtful line does what it did in release 0.2, with a warning', async (t
   const watched = await kvctl(['watch', '--key', 'a', '--key', 'b'], { signal: AbortSignal.abort() });
   t.regex(watched.err, /--key is given more than once: only the last/);
   t.regex((await ran('shard move 1 --cancel --wait')).err, /^kvctl: --cancel does not wait/);
-  t.regex((await ran('backup restore nowhere orders --settings')).err, /--settings has no effect.*NOT_FOUND/s);
+  t.regex((await ran('backup restore nowhere orders --settings')).err, /--settings is ignored.*NOT_FOUND/s);
   t.regex(
     (await ran('init --secure nowhere --refresh --jetstream-domain d')).err,
     /--jetstream-domain has no effect.*nowhere/s,

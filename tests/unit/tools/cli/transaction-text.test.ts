@@ -51,7 +51,7 @@ test('etcdctl files are accepted: mod is the revision, and create = 0 means that
     { key: key('key1'), is: '>', revision: 0 },
     { key: key('key2'), is: '=', revision: 0 },
   ]);
-  t.throws(() => parse('version("k") > "3"\n\nget k'), { message: /compared with 0 alone.*version/ });
+  t.throws(() => parse('version("k") > "3"\n\nget k'), { message: /can only be compared with 0.*version/ });
 });
 
 test('texts that differ in signs, empty lines, labels or quotes alone mean the same', (t) => {
@@ -116,48 +116,48 @@ test('writes take conditions, and a quoted word is no flag', (t) => {
 
 test('a meaningless or ambiguous text is refused with its line number', (t) => {
   for (const [text, line, said] of [
-    ['put a', 1, /put takes a key and a value: put a/],
-    ['get a\r\nget a b', 2, /get takes a key alone: get a b/],
-    ['steal a', 1, /a transaction has get, put, del, incr, append, touch, not steal/],
-    ['incr a much', 1, /much is not a whole number within 2\^53/],
-    ['size(a) > 3\n\nget a', 1, /a comparison begins with revision\(KEY\)/],
-    ['value(a) is 3\n\nget a', 1, /a comparison begins with revision\(KEY\)/],
-    ['value(a) = 1\nput a 2', 2, /an empty line ends them/],
-    ['value(a) = 1\n\nvalue(b) = 1\n\nput a 2', 3, /comparisons come first/],
+    ['put a', 1, /put requires exactly one key and one value\. Quote text that contains spaces: put a/],
+    ['get a\r\nget a b', 2, /get requires exactly one key: get a b/],
+    ['steal a', 1, /unknown operation steal\. Use one of get, put, del, incr, append, touch/],
+    ['incr a much', 1, /much must be an integer between -2\^53 and 2\^53/],
+    ['size(a) > 3\n\nget a', 1, /a comparison must begin with revision\(KEY\)/],
+    ['value(a) is 3\n\nget a', 1, /a comparison must begin with revision\(KEY\)/],
+    ['value(a) = 1\nput a 2', 2, /Put an empty line between the comparisons and the operations/],
+    ['value(a) = 1\n\nvalue(b) = 1\n\nput a 2', 3, /comparisons must come before the operations/],
     ['if value(a) = 1\nthen\nput a 2\nelse\nget a', 1, /leave out `if`/],
     ['value(a) = 1\n\nthen\nput a 2', 3, /leave out `then`/],
-    ['pat a 1\n\nput b 1', 1, /not pat/],
-    ['put a 1\n\nput b 1', 3, /never done without a comparison/],
-    ['put a 1\nelse\nput b 1', 2, /never done without a comparison/],
+    ['pat a 1\n\nput b 1', 1, /unknown operation pat\./],
+    ['put a 1\n\nput b 1', 3, /else part, which would never run/],
+    ['put a 1\nelse\nput b 1', 2, /else part, which would never run/],
     ['value(a) = 1\n\n\nput b 1', 4, /leave one empty line/],
     ['value(a) = 1\n\n\nput b 1\n', 4, /leave one empty line/],
-    ['\nput a 1\n\nput b 1\n', 4, /never done without a comparison/],
-    ['value(a) = 1 then put b 1', 1, /words follow/],
+    ['\nput a 1\n\nput b 1\n', 4, /else part, which would never run/],
+    ['value(a) = 1 then put b 1', 1, /unexpected text after the compared value/],
     ['value(a) = 1\n\n# the order\n\nput b 1', 5, /leave one empty line/],
     ['value(a) = 1\n\nget a\n\n\nget b', 6, /three parts/],
     ['value(a) = 1\n\nget b\n\nget c\n\nget d', 7, /three parts/],
-    ['value(a) === 1', 1, /=== is none of/],
-    ['value(a) =< 1', 1, /=< is none of/],
-    ['value(a) =~ x', 1, /=~ is none of/],
-    ['value(a) >=', 1, /nothing follows the sign/],
-    ['value(a) = 1 # paid', 1, /words follow/],
-    ['value(a) = 1 and value(b) = 2', 1, /words follow/],
-    ["value(a) = 'x' or 'y'", 1, /words follow/],
-    ['value(a)!=1&&value(b)=2', 1, /words follow/],
-    ['value(a)=1,number(b)>2', 1, /words follow/],
-    ['value(a) or value(b) = 2', 1, /has one key/],
-    ['revision(a) = -1', 1, /from 0/],
-    ['put "a"b', 1, /takes a key and a value/],
+    ['value(a) === 1', 1, /invalid operator ===\./],
+    ['value(a) =< 1', 1, /invalid operator =<\./],
+    ['value(a) =~ x', 1, /invalid operator =~\./],
+    ['value(a) >=', 1, /a value is missing after the operator/],
+    ['value(a) = 1 # paid', 1, /unexpected text after the compared value/],
+    ['value(a) = 1 and value(b) = 2', 1, /unexpected text after the compared value/],
+    ["value(a) = 'x' or 'y'", 1, /unexpected text after the compared value/],
+    ['value(a)!=1&&value(b)=2', 1, /unexpected text after the compared value/],
+    ['value(a)=1,number(b)>2', 1, /unexpected text after the compared value/],
+    ['value(a) or value(b) = 2', 1, /must have exactly one key/],
+    ['revision(a) = -1', 1, /must be 0 or greater, not -1/],
+    ['put "a"b', 1, /requires exactly one key and one value/],
     ["put 'a b", 1, /closing quote/],
-    ['put "" 1', 1, /at least one byte/],
+    ['put "" 1', 1, /the key must not be empty/],
     ['del --prefix', 1, /unknown flag of del --prefix/],
     ['put a --lease=1', 1, /unknown flag of put --lease/],
     ['put a --ttl 1h --ttl=2h', 1, /--ttl is given twice/],
-    ['put a 1 --ttl', 1, /--ttl takes a value/],
+    ['put a 1 --ttl', 1, /--ttl requires a value/],
     ['put a 1 --ttl soon', 1, /not a duration/],
-    ['put a 1 --absent=false', 1, /--absent takes no value/],
-    ['put a 1 --absent --revision 3', 1, /exclude each other/],
-    ['put a 1\n# again\ndel "a"', 3, /line 1 writes it/],
+    ['put a 1 --absent=false', 1, /--absent does not accept a value/],
+    ['put a 1 --absent --revision 3', 1, /--absent cannot be combined with --revision/],
+    ['put a 1\n# again\ndel "a"', 3, /line 1 already writes this key/],
   ] as const) {
     const error = t.throws(() => parse(text), { code: 'BAD_REQUEST', message: said }, text);
     t.regex(String(error?.message), new RegExp(`^line ${line}: `), text);
@@ -186,7 +186,7 @@ test('JSON with a field that is unknown, repeated, mistyped or misplaced is refu
     ['{"if":[{"key":"a","value":"1","op":"!="}]}', /item 1 of "if": unknown field op/],
     ['{"if":[{"key":"a","revision":"1"}]}', /revision is a whole number/],
     [operation('"op":"put","key":"a\\\\","value":"1","key":"b"'), /"key" is given twice/],
-    [operation('"op":"put","key":"a","value":"1","valueB64":"Mg=="'), /value and valueB64 exclude each other/],
+    [operation('"op":"put","key":"a","value":"1","valueB64":"Mg=="'), /value and valueB64 differ/],
     [operation('"op":"put","key":"a","valueB64":"no base64!"'), /valueB64 is not base64/],
     [operation('"op":"put","key":"a","value":"\\ud800"'), /value is Unicode text/],
     [operation('"op":"put","key":"a","value":"1","revision":3'), /item 2 of "then": unknown field revision/],
@@ -202,7 +202,9 @@ test('a byte-order mark names the encoding, and bytes that are no text are refus
   t.is(decodedText(Buffer.from('\ufeffput a \u00e4')), 'put a \u00e4');
   t.is(decodedText(Buffer.from('\ufeffput a \u00e4', 'utf16le')), 'put a \u00e4');
   t.deepEqual(parse(decodedText(Buffer.from('# \u00e4\nput a 1', 'latin1'))), parse('put a 1'));
-  t.throws(() => decodedText(Buffer.from('put a 1\nput b \u00e4', 'latin1')), { message: /^line 2 is not UTF-8/ });
+  t.throws(() => decodedText(Buffer.from('put a 1\nput b \u00e4', 'latin1')), {
+    message: /^line 2 is not valid UTF-8/,
+  });
 });
 
 test('--request-id overrides the request id of the JSON', async (t) => {

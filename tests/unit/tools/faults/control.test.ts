@@ -101,17 +101,17 @@ test('a malformed request is a BAD_REQUEST that names the field', async (t) => {
   await served(async (_client, control, path) => {
     const bad: readonly (readonly [string, string, RegExp])[] = [
       ['inject', '{"fault":{"id":"a","description":"x","effects":[{"from":"b"}]}}', /inject\.fault\.effects\[0\]\.to/],
-      ['inject', '{"fault":{"id":7}}', /inject\.fault\.id: has to be a text/],
+      ['inject', '{"fault":{"id":7}}', /inject\.fault\.id: must be a non-empty string/],
       [
         'inject',
         '{"fault":{"id":"a","description":"x","effects":[{"from":"a","to":"b","effect":{"cut":1}}]}}',
-        /effect\.cut: has to be true or false/,
+        /effect\.cut: must be true or false/,
       ],
-      ['remove', '[]', /remove: has to be an object/],
-      ['probe', '{"timeoutMs":"1"}', /probe\.timeoutMs: has to be a number/],
-      ['reset', '{"links":{}}', /reset\.links: has to be an array/],
-      ['list', '{', /no JSON/],
-      ['destroy', '{}', /is nothing/],
+      ['remove', '[]', /remove: must be an object/],
+      ['probe', '{"timeoutMs":"1"}', /probe\.timeoutMs: must be a number/],
+      ['reset', '{"links":{}}', /reset\.links: must be an array/],
+      ['list', '{', /not valid JSON/],
+      ['destroy', '{}', /unknown request POST \/destroy/],
     ];
     for (const [operation, body, wanted] of bad) {
       const { error } = JSON.parse(await post(path, operation, body)) as { error: { code: string; message: string } };
@@ -133,7 +133,7 @@ test('only this user may open the socket; it is gone when the server is', async 
 });
 
 const checkUnreachable = async (t: ExecutionContext, path: string): Promise<void> => {
-  const error = await t.throwsAsync(connectFaultControl(path).heal(), { message: /no fault server answers on/ });
+  const error = await t.throwsAsync(connectFaultControl(path).heal(), { message: /cannot reach the fault server at/ });
   t.true(isRingraftError(error, 'UNREACHABLE'));
   t.like(error, { happened: 'no' });
 };

@@ -38,7 +38,7 @@ test('a fault that cannot be verified is rolled back, and the error says so', as
   ground.obeys = false;
   const error = await t.throwsAsync(injectFault(ground, split, options));
   t.true(isRingraftError(error, 'TIMEOUT'));
-  t.regex(error.message, /split n1,n2 \| n3: tried, but nothing shows it/);
+  t.regex(error.message, /split n1,n2 \| n3: timed out waiting for it to take effect/);
   t.deepEqual(ground.links, []);
   t.deepEqual(ground.ledger.list(), []);
 });
@@ -78,7 +78,7 @@ test('faults inside one node add up, and the end of one leaves the other', async
   const { id } = await injectFault(ground, jump, options);
   const full: FaultSpec = { kind: 'disk-full', node: 'n1' };
   ground.pause = async () => void ground.refusedWrites++;
-  t.regex((await injectFault(ground, full, options)).evidence ?? '', /writes of n1 were refused/);
+  t.regex((await injectFault(ground, full, options)).evidence ?? '', /^1 write of n1 failed because the disk is full$/);
   t.deepEqual(ground.told.get('n1'), { clockOffsetMs: 5000, disk: { full: true } });
   await removeFault(ground, { id, spec: jump });
   t.deepEqual(ground.told.get('n1'), { disk: { full: true } });
@@ -103,7 +103,7 @@ test('a slow consumer is one that its server dropped; one that gave up first cou
   quiet.control.inject = async () => {
     quiet.drops = { slow: 0, stale: 0, givenUp: 1 };
   };
-  t.is((await injectFault(quiet, spec, patient)).evidence, 'n1 heard nothing of nats-n1 and gave it up');
+  t.is((await injectFault(quiet, spec, patient)).evidence, 'n1 received nothing from nats-n1 and disconnected');
   t.true(quiet.nowMs() >= 10_000);
 });
 
@@ -124,7 +124,7 @@ test('heal ends the faults that another process left, newest first, and reports 
 test('a fault that the cluster does not support is refused before anything is done', async (t) => {
   const ground = new FakeGround(3);
   const unknown = await t.throwsAsync(injectFault(ground, { kind: 'kill', node: 'n9' }, options));
-  t.regex(unknown.message, /there is no node n9 here; there are n1, n2, n3/);
+  t.regex(unknown.message, /node n9 not found\. The local cluster has n1, n2, n3/);
   const single = Object.assign(new FakeGround(3), { control: undefined });
   const links = await t.throwsAsync(injectFault(single, split, options));
   t.regex(links.message, /--topology clustered/);

@@ -87,7 +87,7 @@ test('a refused fault leaves nothing: unknown links, bad numbers, what the back 
   backEnd.refuses = new RingraftError('BAD_REQUEST', 'no netem');
   await t.throwsAsync(book.inject(fault('c')), { message: 'no netem' });
   t.deepEqual([backEnd.applied, await book.list()], [[], []]);
-  await t.throwsAsync(book.reset([{ from: 'n1', to: 'nats-n1' }]), { message: /no link n1 -> nats-n1/ });
+  await t.throwsAsync(book.reset([{ from: 'n1', to: 'nats-n1' }]), { message: /link n1 -> nats-n1 not found/ });
 });
 
 test('a change that fails half-way is undone, and the next one works', async (t) => {

@@ -147,7 +147,7 @@ test('a kernel without netem is reported, for delays only', async (t) => {
   recorder.answer = (command) =>
     command.includes('netem') ? { code: 2, stderr: 'Error: Specified qdisc kind is unknown.' } : undefined;
   const error = await t.throwsAsync(backEnd.check(flaky('n1', 'n2', { jitterMs: 5 }).effects), {
-    message: 'this kernel cannot delay packets: it lacks netem (sch_netem)',
+    message: 'this kernel cannot delay packets: it lacks netem. Load the module sch_netem',
   });
   t.true(isRingraftError(error, 'BAD_REQUEST'));
   await backEnd.check(flaky('n1', 'n2', { lossShare: 0.5 }).effects);
@@ -287,14 +287,18 @@ test('all traffic goes through the router, and teardown uses the recorded names'
     'ip netns delete rr-abc-router',
   ]);
   recorder.answer = () => ({ code: 1, stderr: 'Operation not permitted' });
-  await t.throwsAsync(tearDownNetns(plan, recorder.run), { message: /not all was removed.*rrabc.*rr-abc-router/ });
+  await t.throwsAsync(tearDownNetns(plan, recorder.run), {
+    message: /cannot remove all network namespaces and links.*rrabc.*rr-abc-router/,
+  });
 });
 
 test('a set-up that fails leaves nothing behind and says why', async (t) => {
   const recorder = new Recorder();
   recorder.answer = (command) =>
     command.includes('veth') ? { code: 2, stderr: 'Operation not permitted' } : undefined;
-  const error = await t.throwsAsync(setUpNetns(plan, recorder.run), { message: /take root on Linux.*not permitted/ });
+  const error = await t.throwsAsync(setUpNetns(plan, recorder.run), {
+    message: /require Linux, iproute2 and root privileges.*not permitted/,
+  });
   t.true(isRingraftError(error, 'BAD_REQUEST'));
   t.deepEqual(recorder.commands.slice(-1), ['ip netns delete rr-abc-router']);
 });
@@ -302,5 +306,5 @@ test('a set-up that fails leaves nothing behind and says why', async (t) => {
 test('a host is known by its node', (t) => {
   t.deepEqual(commandPrefix(plan, 'n2'), ['ip', 'netns', 'exec', 'rr-abc-n2']);
   t.is(addressOf(plan, 'n1'), '10.1.2.6');
-  t.throws(() => addressOf(plan, 'n9'), { message: 'there is no namespace of n9' });
+  t.throws(() => addressOf(plan, 'n9'), { message: 'node n9 has no network namespace' });
 });

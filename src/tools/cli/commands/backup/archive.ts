@@ -28,7 +28,7 @@ class Sum {
     this.lagMs = Math.max(this.lagMs, lagMs);
     if (nowMs - this.shownMs < lineEveryMs) return undefined;
     const what = `${counted(this.points, 'point')}, ${counted(this.records, 'change')}, ${formatBytes(this.bytes)}`;
-    const line = `${formatTime(takenAtMs)}: ${what}, stored ${formatAge(this.lagMs)} later at most\n`;
+    const line = `${formatTime(takenAtMs)}: ${what}, maximum lag ${formatAge(this.lagMs)}\n`;
     Object.assign(this, { points: 0, records: 0, bytes: 0, lagMs: 0, shownMs: nowMs });
     return line;
   }
@@ -54,7 +54,10 @@ export const archive: Command = {
     const { io, clock, signal } = context;
     const everyMs = parseDuration(text(args, 'every'));
     if (everyMs < minIntervalMs)
-      throw new RingraftError('BAD_REQUEST', '--every is a second at least: writes wait each time');
+      throw new RingraftError(
+        'BAD_REQUEST',
+        `--every must be at least 1s, not ${text(args, 'every')}: each restore point pauses writes briefly`,
+      );
     context.warnOfBucketOption();
     const client = await context.connect();
     const { cluster } = context;
@@ -75,12 +78,12 @@ export const archive: Command = {
       onBackup({ id, takenAtMs, bases, fullBecause }) {
         reporter.onBackup(takenAtMs);
         const backup = { id, takenAtMs, isFull: bases === undefined, fullBecause };
-        print(isJson ? jsonLine({ backup }) : `${id}: a new backup to stand on\n`);
+        print(isJson ? jsonLine({ backup }) : `${id}: a new backup, on which the next restore points build\n`);
         if (fullBecause !== undefined) io.err.write(`kvctl: ${id} is a full backup: ${fullBecause}\n`);
       },
       onTrouble(error, sinceMs) {
-        const lag = sinceMs === undefined ? '' : `, nothing for ${formatAge(clock.wallMs() - sinceMs)}`;
-        io.err.write(`kvctl: not archived${lag}: ${error.code}: ${error.message}\n`);
+        const lag = sinceMs === undefined ? '' : ` (last restore point ${formatAge(clock.wallMs() - sinceMs)} ago)`;
+        io.err.write(`kvctl: archiving failed, retrying${lag}: ${error.code}: ${error.message}\n`);
       },
     });
     await archiving.run().finally(() => reporter.finish());

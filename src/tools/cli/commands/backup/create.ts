@@ -16,7 +16,7 @@ import {
   withDirectory,
 } from '../../parts/backup-options.js';
 import { backupReporter } from '../../parts/backup-reporter.js';
-import { createAtLevelOne, levelOneConflict, placeBeside } from '../../parts/level-one-backup.js';
+import { createAtLevelOne, levelOneConflict, placeBeside, silentNodesWarning } from '../../parts/level-one-backup.js';
 import { isSalvage, partialOption, typedSalvage } from '../../parts/salvage.js';
 import { backupAdvice, isUnanswered, withAdvice } from '../../parts/without-majority.js';
 
@@ -29,7 +29,10 @@ function rateIn(given: string | undefined): number | undefined {
   if (given === undefined) return undefined;
   const rate = parseByteRate(given);
   if (rate >= minBytesPerSecond) return rate;
-  throw new RingraftError('BAD_REQUEST', `--rate is at least ${formatSize(minBytesPerSecond)} a second, not ${given}`);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `--rate must be at least ${formatSize(minBytesPerSecond)} per second, not ${given}`,
+  );
 }
 
 export const create: Command = {
@@ -53,7 +56,9 @@ export const create: Command = {
       conflict = await levelOneConflict(context, args);
       if (conflict === undefined) return createAtLevelOne(context, args, maxBytesPerSecond);
       if (flag(args, 'partial')) throw conflict;
-      context.warn('--consistency one has no effect beside ordinary backups: taking an ordinary one');
+      context.warn(
+        '--consistency one is ignored, because the directory holds regular backups. Taking a regular backup',
+      );
     }
     const client = await context.connect();
     const { cluster } = context;
@@ -69,7 +74,7 @@ export const create: Command = {
         maxBytesPerSecond,
         onProgress: ({ shards, shardsDone, records, isGoneOnWith }) => {
           if (clock.nowMs() < shownFromMs) return;
-          const notes = [...(isGoneOnWith ? ['goes on'] : []), counted(records, 'key')];
+          const notes = [...(isGoneOnWith ? ['resumed'] : []), counted(records, 'key')];
           gauge.show(shardsDone, shards, shards === shardsDone ? notes.join(', ') : (notes[0] as string));
         },
       });
@@ -84,14 +89,14 @@ export const create: Command = {
       if (fullBecause !== undefined) io.err.write(`kvctl: this is a full backup: ${fullBecause}\n`);
       const { silentNodes = [] } = manifest;
       if (silentNodes.length > 0) {
-        io.err.write(`kvctl: leaderless buckets lack what only ${silentNodes.join(', ')} had: no answer from there\n`);
+        io.err.write(`kvctl: ${silentNodesWarning(silentNodes)}\n`);
       }
       return exitCodes.ok;
     } catch (error) {
       gauge.stop();
       if (conflict !== undefined && isUnanswered(error)) throw conflict;
       if (!signal.aborted) throw withAdvice(error, backupAdvice(placeBeside(text(args, 'directory'))));
-      io.err.write('not finished: the same command goes on with it within 5 minutes\n');
+      io.err.write('the backup is not finished. Repeat the command within 5 minutes to resume it\n');
       return exitCodes.interrupted;
     }
   },

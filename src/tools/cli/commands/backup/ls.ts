@@ -62,7 +62,7 @@ const fieldsOf = ({ id, manifest, fault, points, brokenPoints }: Shown): object 
 
 function problemOf({ manifest, fault, brokenPoints }: Shown): string {
   if (fault !== undefined) return manifest === undefined ? fault.reason : `${faultLabels[fault.kind]}: ${fault.reason}`;
-  return brokenPoints === 0 ? '' : `damaged: ${counted(brokenPoints, 'later point')} cannot be restored`;
+  return brokenPoints === 0 ? '' : `damaged: ${counted(brokenPoints, 'later restore point')} cannot be restored`;
 }
 
 function rowOf({ id, manifest, fault, points }: Shown): Row {
@@ -110,7 +110,7 @@ export const ls: Command = {
     ];
     await write(io.out, table(shown, rows, colorsFor(io.out, io.env)));
     for (const { fromMs, toMs } of gaps.slice(-shownGaps)) {
-      io.err.write(`kvctl: no point in time between ${formatTime(fromMs)} and ${formatTime(toMs)}\n`);
+      io.err.write(`kvctl: the archive has no restore points between ${formatTime(fromMs)} and ${formatTime(toMs)}\n`);
     }
     return exitCodes.ok;
   },

@@ -18,9 +18,9 @@ import { storageIn, withDirectory } from '../../parts/backup-options.js';
 
 const options = {
   newest: ['keep', 'Number of most recent backups to keep'],
-  daily: ['daily', 'Keep the newest backup of each day, for this many days that have one'],
-  weekly: ['weekly', 'Like --daily, for weeks'],
-  monthly: ['monthly', 'Like --daily, for months'],
+  daily: ['daily', 'Number of daily backups to keep: the newest of each day that has a backup'],
+  weekly: ['weekly', 'Number of weekly backups to keep: the newest of each week that has a backup'],
+  monthly: ['monthly', 'Number of monthly backups to keep: the newest of each month that has a backup'],
 } as const;
 
 function keepingIn(args: Arguments, pointsMs: number | undefined): RetentionPolicy {
@@ -31,7 +31,10 @@ function keepingIn(args: Arguments, pointsMs: number | undefined): RetentionPoli
   if (counts.some(([, count]) => count > 0)) return Object.fromEntries(counts) as RetentionPolicy;
   // `--points` alone prunes only the archive's restore points and keeps every backup.
   if (pointsMs !== undefined) return { newest: Number.POSITIVE_INFINITY, daily: 0, weekly: 0, monthly: 0 };
-  throw new RingraftError('BAD_REQUEST', 'all backups would go: say what stays, as --keep 7');
+  throw new RingraftError(
+    'BAD_REQUEST',
+    'prune requires --keep, --daily, --weekly or --monthly with a number above 0, or --points. For example, --keep 7 keeps the newest seven backups',
+  );
 }
 
 function runPrune({ io, clock }: Pick<Context, 'io' | 'clock'>, args: Arguments, isReal: boolean): Promise<Pruned> {
@@ -90,7 +93,7 @@ export const prune: Command = {
     const verb = isReal ? ['is gone', 'are gone'] : ['would go', 'would go'];
     const lines =
       what.length + refusals.length === 0
-        ? 'none is old\n'
+        ? 'nothing to delete\n'
         : what.map((one, at) => `${one} ${verb[at < removed.length || points === 1 ? 0 : 1]}\n`);
     await write(
       io.out,
@@ -98,11 +101,14 @@ export const prune: Command = {
     );
     for (const { id, fault } of faulty) {
       if (fault !== undefined)
-        io.err.write(`kvctl: ${id} stays, and does not count (${faultLabels[fault.kind]}): ${fault.reason}\n`);
+        io.err.write(
+          `kvctl: backup ${id} is kept, but does not count toward the number to keep (${faultLabels[fault.kind]}): ${fault.reason}\n`,
+        );
     }
     io.err.write(keptClustersNote(clusters));
     if (refusals.length === 0) return exitCodes.ok;
-    const summary = 'these stay with what they build on, since the storage refused to delete them:';
+    const summary =
+      'the storage refused to delete these files, so their backups and the ones they build on are kept. Check the permissions and any Object Lock:';
     const error = new RingraftError('DENIED', [summary, ...refusals.map(({ message }) => message)].join('\n'));
     throw what.length === 0 ? error : afterEffect(error);
   },

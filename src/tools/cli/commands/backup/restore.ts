@@ -34,15 +34,17 @@ import { rivalsText } from '../../parts/stray-findings.js';
 const rivalWaitMs = 2000;
 
 const leftOutWords = (count: number | undefined): string =>
-  count === undefined ? '' : `; left out ${counted(count, 'key')} on a lease`;
+  count === undefined ? '' : `; skipped ${counted(count, 'leased key')}`;
 
 const mirrorWords = (followed: string | undefined): string =>
-  followed === undefined ? '' : `; it was a mirror of ${followed}, and is none now`;
+  followed === undefined ? '' : `; it was a mirror of ${followed}, and is now an independent bucket`;
 
 const indexWords = ({ indexesWithDuplicates = [], indexesWithLongLists = [] }: Restored): string =>
   [
-    ...indexesWithDuplicates.map((index) => `; index ${index} has duplicates, and refuses new ones`),
-    ...indexesWithLongLists.map((index) => `; index ${index} has lists too long to compare, and refuses new ones`),
+    ...indexesWithDuplicates.map((index) => `; unique index ${index} has duplicate values, but refuses new duplicates`),
+    ...indexesWithLongLists.map(
+      (index) => `; unique index ${index} has lists that are too long to check for duplicates, and refuses new ones`,
+    ),
   ].join('');
 
 function lineOf(restored: Restored): string {
@@ -56,7 +58,7 @@ async function restoreClusterSettings(context: Context, kept: Manifest['settings
     return kept === undefined ? {} : await restoreSettings(await context.connect(), kept);
   } catch (cause) {
     if (!isRingraftError(cause)) throw cause;
-    const message = `all buckets are restored, the settings perhaps not: ${cause.message}`;
+    const message = `all buckets were restored, but the cluster settings may not have been: ${cause.message}`;
     throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
   }
 }
@@ -64,7 +66,8 @@ async function restoreClusterSettings(context: Context, kept: Manifest['settings
 /** An alias may give `--bucket` to every command. But if it is meant to limit the restore, other buckets must not be replaced. */
 function checkBucketOption(context: Context, { chain, options }: Job): void {
   if (options.bucket !== undefined || !context.isTyped('bucket')) return;
-  const message = '--bucket does not limit a restore: name the bucket behind the directory';
+  const message =
+    '--bucket does not select what is restored. To restore one bucket, use: kvctl backup restore DIRECTORY BUCKET';
   const hasOthers = chain.newest.manifest.buckets.some(({ name }) => name !== context.args.bucket);
   if (options.replaces && hasOthers) throw new RingraftError('BAD_REQUEST', message);
   context.warn(message);
@@ -88,11 +91,11 @@ const plannedWords: Readonly<Record<PlannedBucket['action'], string>> = {
 function announce({ io, cluster }: Context, chain: FoundChain, isDryRun: boolean): void {
   const { manifest } = chain.newest;
   warnOfPassedOver(io, chain);
-  const what = manifest.id === chain.backup ? `backup ${manifest.id}` : `a point in time on backup ${chain.backup}`;
+  const what = manifest.id === chain.backup ? `backup ${manifest.id}` : `a restore point after backup ${chain.backup}`;
   const moment = new Date(manifest.takenAtMs).toISOString();
   io.err.write(`${isDryRun ? 'would restore' : 'restoring'} ${what}, as it was at ${moment}\n`);
   warnOfLevelOne(io, manifest);
-  if (manifest.cluster !== cluster) io.err.write(`backup ${manifest.id} is of cluster ${manifest.cluster}\n`);
+  if (manifest.cluster !== cluster) io.err.write(`backup ${manifest.id} was taken from cluster ${manifest.cluster}\n`);
 }
 
 type Job = {
@@ -158,7 +161,11 @@ async function runReal(context: Context, job: Job, withSettings: boolean): Promi
   } catch (error) {
     progress.stop();
     if (!signal.aborted) throw hasBegun ? error : await failureOfCheck(error, job);
-    io.err.write(hasBegun && options.prefix !== undefined ? 'not all keys were restored\n' : 'nothing was restored\n');
+    io.err.write(
+      hasBegun && options.prefix !== undefined
+        ? 'not all keys were restored. Repeat the command to restore the rest\n'
+        : 'nothing was restored\n',
+    );
     return exitCodes.interrupted;
   }
 }
@@ -201,14 +208,18 @@ export const restore: Command = {
     const { io } = context;
     const [bucket, as, prefix] = ['name', 'as', 'prefix'].map((name) => optionalText(args, name));
     if (bucket === undefined && (as !== undefined || prefix !== undefined)) {
-      throw new RingraftError('BAD_REQUEST', '--as and --prefix are for one bucket: name it behind the directory');
+      throw new RingraftError(
+        'BAD_REQUEST',
+        '--as and --prefix require a bucket name: kvctl backup restore DIRECTORY BUCKET',
+      );
     }
     if (bucket !== undefined && args.settings === true)
-      context.warn('--settings has no effect on the restore of one bucket');
+      context.warn('--settings is ignored when only one bucket is restored');
     const store = storageIn({ io }, args);
     const at = optionalText(args, 'at');
     const id = optionalText(args, 'id');
-    if (id !== undefined && at !== undefined) throw new RingraftError('BAD_REQUEST', 'give --id or --at');
+    if (id !== undefined && at !== undefined)
+      throw new RingraftError('BAD_REQUEST', '--id cannot be combined with --at. Use one of them');
     const atMs = at === undefined ? Number.POSITIVE_INFINITY : parseLatestTime(at, '--at');
     const options = {
       ...{ bucket, as, replaces: flag(args, 'replace') },

@@ -7,7 +7,7 @@ import { show, showBucket } from '../../parts/buckets.js';
 
 export const config: Command = {
   command: ['config <name>', 'set <name>'],
-  describe: 'Change or show the settings of a bucket; changes apply online, and no options shows the settings',
+  describe: 'Change the settings of a bucket while it is in use; without options, show them',
   builder: (parser) =>
     settingOptions(nameArgument(parser))
       .example('$0 bucket config sessions --ttl 30m', 'set the default TTL for future writes')

@@ -18,7 +18,7 @@ export const rm: Command = {
     const client = await context.connect();
     if (!flag(args, 'yes')) {
       const { bucket } = await fetchBucket(client, context.cluster, name, timeoutMs);
-      const question = `Remove bucket ${name} (id ${bucket.id}) with all it holds, for good?`;
+      const question = `Permanently delete bucket ${name} (id ${bucket.id}) and all its data?`;
       if (!(await confirmed(io, question))) {
         io.err.write('nothing was removed\n');
         return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;

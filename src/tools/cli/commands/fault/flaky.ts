@@ -20,7 +20,8 @@ export const flaky: Command = {
   async run(context, args) {
     const { delayMs, jitterMs } = parseDelay(text(args, 'delay'));
     const lossShare = parseShare(text(args, 'loss'));
-    if (delayMs === 0 && lossShare === 0) throw new RingraftError('BAD_REQUEST', 'give --loss, --delay or both');
+    if (delayMs === 0 && lossShare === 0)
+      throw new RingraftError('BAD_REQUEST', 'flaky requires --loss or --delay, such as --loss 20% or --delay 50ms');
     return inject(context, args, { kind: 'flaky', nodes: await pairOf(context, args), lossShare, delayMs, jitterMs });
   },
 };

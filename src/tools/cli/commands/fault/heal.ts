@@ -18,12 +18,13 @@ export const heal: Command = {
     if (id === undefined) await healAll(ground);
     else {
       const [entry] = found;
-      if (entry === undefined) throw new RingraftError('NOT_FOUND', `no fault ${id} is in force`);
+      if (entry === undefined)
+        throw new RingraftError('NOT_FOUND', `fault ${id} not found. List the active faults with \`kvctl fault ls\``);
       await removeFault(ground, entry);
     }
     const ids = found.map((entry) => entry.id);
     if (context.args.output === 'json') await write(io.out, json({ healed: ids }));
-    else await write(io.out, `healed ${ids.length === 0 ? 'nothing: no fault was in force' : ids.join(', ')}\n`);
+    else await write(io.out, `healed ${ids.length === 0 ? 'nothing: no fault was active' : ids.join(', ')}\n`);
     return exitCodes.ok;
   },
 };

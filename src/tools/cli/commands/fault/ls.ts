@@ -22,7 +22,7 @@ export const ls: Command = {
       return exitCodes.ok;
     }
     if (entries.length === 0) {
-      io.err.write('no fault is in force\n');
+      io.err.write('no active faults\n');
       return exitCodes.ok;
     }
     const rows = entries.map(({ id, spec, sinceMs }) => {

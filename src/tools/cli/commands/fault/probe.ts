@@ -14,7 +14,10 @@ export const probe: Command = {
     const { io, args } = context;
     const ground = faultGroundOf(context);
     if (ground.control === undefined) {
-      throw new RingraftError('BAD_REQUEST', 'all nodes share one nats-server; see `kvctl up --topology clustered`');
+      throw new RingraftError(
+        'BAD_REQUEST',
+        'probe requires a nats-server for each node. Start such a cluster with `kvctl up --topology clustered`',
+      );
     }
     const reaches = await ground.control.probe(probeMs);
     if (args.output === 'json') {
@@ -33,7 +36,11 @@ export const probe: Command = {
     const columns = [{ name: 'FROM' }, ...names.map((name) => ({ name: `TO ${name}`, right: true }))];
     await write(io.out, table(columns, rows, colors));
     const silent = reaches.filter(({ reached }) => !reached).length;
-    io.err.write(silent === 0 ? 'all hear all\n' : `${counted(silent, 'direction')} silent\n`);
+    io.err.write(
+      silent === 0
+        ? 'every nats-server reaches every other\n'
+        : `no message arrived in ${counted(silent, 'direction')}\n`,
+    );
     return exitCodes.ok;
   },
 };

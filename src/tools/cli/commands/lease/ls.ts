@@ -32,8 +32,8 @@ export const ls: Command = {
       ]);
       await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));
     }
-    if (silent.length > 0) io.err.write(`kvctl: no answer from ${silent.join(', ')}: leases may be missing\n`);
-    if (isCut) io.err.write('kvctl: there are more leases than can be listed\n');
+    if (silent.length > 0) io.err.write(`kvctl: ${silent.join(', ')} did not respond, so the list may be incomplete\n`);
+    if (isCut) io.err.write('kvctl: the list is incomplete, because the bucket has too many leases to show\n');
     return exitCodes.ok;
   },
 };

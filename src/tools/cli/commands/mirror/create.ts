@@ -21,7 +21,7 @@ export const create: Command = {
       .option('merge', {
         choices: mergeKinds,
         requiresArg: true,
-        describe: 'To create a leaderless mirror: the merge kind of the source bucket',
+        describe: 'To create a leaderless mirror: the merge type of the source bucket',
       })
       .option('ordered', {
         type: 'boolean',
@@ -38,8 +38,8 @@ export const create: Command = {
     const made = await createMirror(await orderPartsOf(context), { name, mirror: { from, bucket }, merge, ordered });
     const isShared = made.bucket.merging !== undefined;
     const next = isShared
-      ? `both sites may write it once that one follows this one, too: run there\n  kvctl mirror create ${bucket} --from <this cluster>${name === bucket ? '' : ` --source ${name}`}`
-      : 'kvctl mirror status says how far it is';
+      ? `replication begins once each site mirrors the other. If you have not yet, run this at the other site:\n  kvctl mirror create ${bucket} --from <this cluster>${name === bucket ? '' : ` --source ${name}`}`
+      : 'kvctl mirror status shows the progress';
     const line = `bucket ${name} follows bucket ${bucket} of ${from}; ${next}\n`;
     const data = { cluster: context.cluster, epoch: made.epoch, bucket: shownBucket(made.bucket) };
     await write(io.out, context.args.output === 'json' ? json(data) : line);

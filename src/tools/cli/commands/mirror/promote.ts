@@ -24,10 +24,10 @@ function rulesWords(rules: BucketRules): readonly string[] {
 function detailLines(name: string, { rules, duplicates, warnings }: Promoted): readonly string[] {
   const taken = rules === undefined ? [] : rulesWords(rules);
   return [
-    ...(taken.length === 0 ? [] : [`from its source: ${taken.join(', ')}`]),
+    ...(taken.length === 0 ? [] : [`settings taken from its source: ${taken.join(', ')}`]),
     ...duplicates.flatMap((found) => [
       `warning: index ${found.index} ${found.count > 0 ? 'has duplicates' : 'may have duplicates'}: ${equalValuesWords(found)}`,
-      `  new ones are refused; correct these, then run: kvctl bucket index ${name} ${found.index} <path> --unique`,
+      `  new duplicates are refused. Correct the existing ones, then run: kvctl bucket index ${name} ${found.index} <path> --unique`,
     ]),
     ...warnings.map((warning) => `warning: ${warning}`),
   ];
@@ -56,8 +56,8 @@ export const promote: Command = {
     };
     const words = isWhole
       ? 'it has all that its source had'
-      : `${wholeWords(wholeMs, formatTime)}; what came later is lost`;
-    const first = `bucket ${name} ${bucket.merging === undefined ? 'takes writes' : 'follows no more'}: ${words}`;
+      : `${wholeWords(wholeMs, formatTime)}; later changes are lost`;
+    const first = `bucket ${name} ${bucket.merging === undefined ? 'is now writable' : 'is no longer a mirror'}: ${words}`;
     const lines = [first, ...detailLines(name, promoted)].map((line) => `${line}\n`).join('');
     await write(context.io.out, context.args.output === 'json' ? json(data) : lines);
     return exitCodes.ok;

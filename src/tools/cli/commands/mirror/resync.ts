@@ -20,13 +20,13 @@ export const resync: Command = {
     checkResync(bucket);
     const { from, bucket: source } = bucket.mirror;
     const emptied = bucket.ordered === true ? ' The bucket is ordered, so it is emptied first.' : '';
-    const question = `Replace the data of ${name} with what ${source} of ${from} has now? Keys that only the mirror has are deleted for good.${emptied}`;
+    const question = `Replace the data of ${name} with the current data of bucket ${source} of ${from}? Keys that exist only in the mirror are permanently deleted.${emptied}`;
     if (!flag(args, 'yes') && !(await confirmed(io, question))) {
       io.err.write('nothing was changed\n');
       return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;
     }
     await resyncMirror(await orderPartsOf(context), bucket);
-    const line = `bucket ${name} copies bucket ${source} of ${from} again; kvctl mirror status says how far it is\n`;
+    const line = `bucket ${name} is copying bucket ${source} of ${from} again; kvctl mirror status shows the progress\n`;
     const data = { cluster: context.cluster, bucket: name, from, source };
     await write(io.out, context.args.output === 'json' ? json(data) : line);
     return exitCodes.ok;

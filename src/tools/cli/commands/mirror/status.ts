@@ -48,7 +48,7 @@ export const status: Command = {
       return exitCode;
     }
     if (mirrors.length === 0) {
-      await write(io.out, 'no bucket follows one of another cluster\n');
+      await write(io.out, 'this cluster has no mirrors\n');
       return exitCode;
     }
     const hasOthers = mirrors.some(isShared);

@@ -138,7 +138,7 @@ test('Ctrl-C ends it early with the report of what was done, and exit code 130',
   const argv = ['bench', '--rate', '100', '-S', '1h', '--warmup', '2'];
   const { code, out } = await clock.until(kvctl(argv, { client, clock, signal: interrupt.signal }));
   t.is(code, 130);
-  t.regex(out.toString(), /put +100 .*\n(.*\n)+interrupted: 2\.5 s were measured\n/);
+  t.regex(out.toString(), /put +100 .*\n(.*\n)+interrupted after measuring for 2\.5 s\n/);
   const json = await bench([...argv.slice(1), '-o', 'json'], { signal: interrupt.signal });
   t.like(JSON.parse(json.out.toString()), { isInterrupted: true, ok: 0, seconds: 0 });
 });
@@ -152,10 +152,13 @@ test('a comparison with an earlier run shows the change of each metric, and warn
   const same = await bench([...argv, '--compare-to', path]);
   t.is(same.code, 0);
   t.is(same.err, '');
-  t.regex(same.out.toString(), /\nagainst the run of 2023-11-14T22:13:21\.\d+Z \(version 9\.9\.9\):\nMETRIC .*\n/);
+  t.regex(
+    same.out.toString(),
+    /\ncompared with the run of 2023-11-14T22:13:21\.\d+Z \(version 9\.9\.9\):\nMETRIC .*\n/,
+  );
   t.regex(same.out.toString(), /\np50 ms +10\.\d+ +4\.\d+ +-6\d\.\d %\n/);
   const other = await bench([...argv, '-B', '1024', '--compare-to', path, '-o', 'json']);
-  t.is(other.err, 'warning: not the same: valueBytes was 256, now 1024\n');
+  t.is(other.err, 'warning: the runs are not comparable: valueBytes was 256, now 1024\n');
   const { change } = JSON.parse(other.out.toString());
   t.deepEqual(change.differences, [{ setting: 'valueBytes', earlier: 256, now: 1024 }]);
   t.true(change.figures.p50.percent < -50);
@@ -167,7 +170,7 @@ test('an unusable baseline gives exit code 2 before anything is sent', async (t)
   const path = join(directory, 'other.json');
   writeFileSync(path, '{"operation":"put"}');
   for (const [file, reason] of [
-    [path, /kvctl: BAD_REQUEST: .*other\.json is no result of kvctl bench -o json: format: /],
+    [path, /kvctl: BAD_REQUEST: .*other\.json must be the output of kvctl bench -o json: format: /],
     [join(directory, 'missing.json'), /kvctl: BAD_REQUEST: cannot read .*missing\.json: /],
   ] as const) {
     const { code, err, client, requests } = await bench(['--compare-to', file]);

@@ -34,10 +34,10 @@ test('anything else is refused, with the file and a reason', (t) => {
   const { format: _, ...unnamed } = run;
   const { latencyMs: __, ...partial } = run;
   for (const [text, reason] of [
-    ['', /^a\.json is no result of kvctl bench -o json: it is empty$/],
+    ['', /^a\.json must be the output of kvctl bench -o json: it is empty$/],
     ['{"format":', /it is not JSON/],
-    ['[]', /a\.json is no result of kvctl bench/],
-    ['null', /a\.json is no result of kvctl bench/],
+    ['[]', /a\.json must be the output of kvctl bench/],
+    ['null', /a\.json must be the output of kvctl bench/],
     [JSON.stringify(unnamed), /: format: .*it is missing/],
     [JSON.stringify({ ...run, format: 'kvctl-bench-9' }), /format: .*"kvctl-bench-1".*found "kvctl-bench-9"/],
     [JSON.stringify(partial), /latencyMs: .*it is missing/],

@@ -38,7 +38,7 @@ test('during the first second only the progress and the operations in flight are
 test('later the view shows recent and overall latencies, throughput and the sparkline', (t) => {
   const lines = liveLines(viewed([10, 0, 20], 5000, 77));
   t.regex(lines[0] ?? '', /█░{23} {2}3 of 60 s$/);
-  t.is(lines[1], '1,234 in flight, 77 due and waiting; 0 failed, 0 unknown');
+  t.is(lines[1], '1,234 in flight, 77 queued; 0 failed, 0 unknown');
   t.is(lines[2], 'latency, ms          p50         p99       p99.9  per second');
   t.is(lines[3], 'last second         4.00        4.00        4.00          20');
   t.is(lines[4], 'all                 4.00        4.00        4.00          10');
@@ -53,7 +53,7 @@ test('a long run shows its last 40 seconds', (t) => {
 });
 
 test('the view says when it is waiting for the last responses', (t) => {
-  t.regex(liveLines(viewed([1], 62_500))[0] ?? '', /█{24} {2}60 of 60 s, waiting for the last answers$/);
+  t.regex(liveLines(viewed([1], 62_500))[0] ?? '', /█{24} {2}60 of 60 s, waiting for the last responses$/);
 });
 
 test('the view is redrawn in place twice a second, clipped to the terminal, and erased at the end', async (t) => {

@@ -111,7 +111,7 @@ testDialling(
     const options = { name: 'test', connectTimeoutMs: 1500 };
     await t.throwsAsync(connectBus({ ...options, servers: [url] }, ['client']), {
       code: 'UNREACHABLE',
-      message: new RegExp(`no NATS server answers at ${url}: something takes connections there`),
+      message: new RegExp(`no NATS server answers at ${url}: the port accepts connections`),
     });
     await until(() => sockets.every((socket) => socket.closed));
     const server = await startNatsServer();
@@ -188,7 +188,10 @@ testDialling('a certificate must match the host of the address', async (t, { con
   const plain = await startNatsServer();
   t.teardown(() => plain.stop());
   const url = `tls://127.0.0.1:${plain.port}`;
-  const refused = { code: 'UNREACHABLE', message: `NATS at ${url} offers no TLS` };
+  const refused = {
+    code: 'UNREACHABLE',
+    message: `NATS at ${url} does not offer TLS; enable TLS on the server, or connect without it`,
+  };
   await t.throwsAsync(connectBus({ servers: [url], name: 'test', connectTimeoutMs: 2000 }, ['client']), refused);
 });
 

@@ -80,7 +80,7 @@ const links: readonly (readonly [string, Setup, RegExp?])[] = [
   ['another login', { leafnodes: ownLogin }, /refused the log-in.*leafnodes\.authorization/],
   ['another account', { logins: accounts, leafnodes: ofManual }, /account \$G.*leafnodes\.authorization\.account/],
   ['a proxy', { since: '2.12.0', leafnodes: ofManual.replace('{', '{ proxy_required: true,') }, /proxy_required/],
-  ['no TLS', { tls: { caFile } }, /offers no TLS.*leafnodes\.tls/],
+  ['no TLS', { tls: { caFile } }, /does not offer TLS.*leafnodes\.tls/],
   ['an unknown CA', { leafnodes: tlsWith() }, /cannot trust.*leafnodes\.tls/],
   ['no client certificate', { leafnodes: tlsWith('verify: true'), tls: { caFile } }, /leafnodes\.tls.*verify/],
   ['an unmapped certificate', { leafnodes: tlsWith('verify_and_map: true'), tls: mutual }, /verify_and_map/],
@@ -137,7 +137,7 @@ test('a standby survives a restart, hides internal reply subjects, and reports d
   const logins = limitedTo({ subscribe: ['_INBOX.>', 'kv.>', '$KV.>', '$JS.>'] });
   const subjects = ['secret', 'secrets.>', '$KV.>', 'kv.>'];
   const { server, configWith, link, subscriptions, deliver } = await startStandby(t, { logins }, subjects);
-  const refusals = () => subscriptions.map(({ refusal }) => refusal?.message.replace(/.*(subscription to|: set) /, ''));
+  const refusals = () => subscriptions.map(({ refusal }) => refusal?.message.replace(/.*(subscribe to|: set) /, ''));
   t.is((await deliver('kv.a', '_kv.cluster.raft.n1')).replyTo, undefined);
   const setting = 'default_js_domain: { "STORE": "" }';
   t.deepEqual(refusals(), ['secret', 'secrets.>', setting, undefined]);

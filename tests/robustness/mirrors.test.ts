@@ -142,8 +142,8 @@ t.test('a bucket follows neither itself, nor its own mirror, nor as a third site
   t.match(await create(paris, 'carts', oslo), { code: 2, stderr: /is leaderless.*--merge/ });
   t.equal((await create(paris, 'carts', oslo, '--merge', 'set')).code, 0);
   await until('the bucket is known', () => source.add('carts', 'anna', 'tea'));
-  t.match(await create(rome, 'carts', paris, '--merge', 'set'), { code: 4, stderr: /no third site/ });
-  t.match(await create(paris, 'carts', rome), { code: 4, stderr: /no third site/ });
+  t.match(await create(rome, 'carts', paris, '--merge', 'set'), { code: 4, stderr: /only two sites/ });
+  t.match(await create(paris, 'carts', rome), { code: 4, stderr: /only two sites/ });
   await oslo.output('bucket', 'rm', 'carts', '--yes');
   t.equal((await create(oslo, 'carts', paris, '--merge', 'set')).code, 0, 'a lost site is filled again');
   await untilKeys('carts', 'anna');
@@ -183,7 +183,7 @@ t.test('a mirror keeps its data when its source diverges, until a resync or a pr
   t.same(await keysOf(target, 'orders'), ['replaced']);
 
   t.match(await oslo.kvctl(['mirror', 'promote', 'bills']), { code: 4, stderr: /diverged/ });
-  t.match(await oslo.output('mirror', 'promote', 'bills', '--force'), /all that its source had at .*\n.*TTL 2h/);
+  t.match(await oslo.output('mirror', 'promote', 'bills', '--force'), /all of its source's writes up to .*\n.*TTL 2h/);
   t.same(await keysOf(target, 'bills'), ['old']);
 
   link.heal();

@@ -180,7 +180,7 @@ t.test('a mirror starts over for a new source bucket, and after a divergence onl
   await oslo.cluster.output('bucket', 'index', 'orders', 'seat', '$.seat');
   await paris.cluster.output('bucket', 'rm', 'orders', '--yes');
   await paris.cluster.output('bucket', 'create', 'orders');
-  await untilMirror(oslo.cluster, 'orders', ({ problem = '' }) => /is not ordered, and its mirror is/.test(problem));
+  await untilMirror(oslo.cluster, 'orders', ({ problem = '' }) => /is not ordered, but its mirror is/.test(problem));
   t.same((await oslo.versions('orders')).map(brief), ['1 put old', '2 put older']);
   await paris.cluster.output('bucket', 'rm', 'orders', '--yes');
   await paris.cluster.output('bucket', 'create', 'orders', '--ordered');
@@ -243,7 +243,7 @@ t.test('a mirror of the other kind is refused', async (t) => {
   await mirror('announced', '--source', 'early', '--ordered');
   await paris.cluster.output('bucket', 'create', 'early', '--ordered');
   await paris.store.put('early', 'a', '1');
-  await untilMirror(oslo.cluster, 'early', ({ problem = '' }) => /is ordered, and its mirror is not/.test(problem));
+  await untilMirror(oslo.cluster, 'early', ({ problem = '' }) => /is ordered, but its mirror is not/.test(problem));
   await until('the ordered mirror has copied', () => oslo.store.get('announced', 'a'));
   t.equal(await oslo.store.get('early', 'a'), undefined);
 });

@@ -218,8 +218,8 @@ t.test('ringraft/kv has the same rights, and buckets are made by administrators'
   await t.rejects(collect(carts.keys()), refused);
   await t.rejects((await new Kvm(shop).create('carts')).get('web.1'), refused);
   t.has(await orders.status(), { bucket: 'orders', values: 3, replicas: 3 });
-  await t.rejects(carts.status(), { message: /only administrators do this: kvctl bucket ls/ });
-  await t.rejects(orders.destroy(), { message: /only administrators do this: kvctl bucket rm orders/ });
+  await t.rejects(carts.status(), { message: /an administrator can run: kvctl bucket ls/ });
+  await t.rejects(orders.destroy(), { message: /an administrator can run: kvctl bucket rm orders/ });
   t.match(await (await new Kvm(admin).create('orders')).status(), { bucket: 'orders', values: 3 });
   await orders.delete('kv');
   await carts.delete('web.kv');

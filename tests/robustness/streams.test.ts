@@ -33,5 +33,5 @@ t.test("a stream that captures the store's subjects is named", async (t) => {
   await cluster.signal('n1', 'SIGTERM');
   const { code, stderr } = await cluster.kvctl(['-t', '3s', 'get', 'k']);
   t.equal(code, 1);
-  t.match(stderr, 'only the JetStream stream AUDIT answers: take _kv.test.map out of its subjects');
+  t.match(stderr, 'only the JetStream stream AUDIT responded: remove _kv.test.map from its subjects');
 });

@@ -193,7 +193,7 @@ test('a scan in progress does not continue in another history', async (t) => {
   const rest = async (): Promise<void> => {
     while (!(await scan.next()).done);
   };
-  await t.throwsAsync(s.wait(rest()), { code: 'NOT_FOUND', message: /founded anew or rolled back/ });
+  await t.throwsAsync(s.wait(rest()), { code: 'NOT_FOUND', message: /recreated or rolled back/ });
 });
 
 /** Each manager makes one change, which begins a branch. */

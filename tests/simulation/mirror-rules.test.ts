@@ -46,7 +46,7 @@ test(
     await s.run(500);
     const parts = { client, clock: s.client.life.clock, signal: new AbortController().signal, timeoutMs: 5000 };
     const { warnings } = await s.wait(promoteMirror(parts, bucket, { isForced: true }));
-    t.regex(warnings.join(), /maxValueBytes above 900000 needs feature level 15/);
+    t.regex(warnings.join(), /maxValueBytes above 900000 requires feature level 15/);
     t.like(liveBucket(s.map.buckets, 'orders'), { mirror: undefined, maxValueBytes: 0, ttlMs: 60_000 });
   }),
 );

@@ -106,7 +106,7 @@ test(
     const snapshot = await take(s);
     const node = s.node(snapshot.nodes[0] as string);
     node.crash(false);
-    await t.throwsAsync(read(s, snapshot), { ...lost, message: /is not there/ });
+    await t.throwsAsync(read(s, snapshot), { ...lost, message: /is unreachable/ });
     await putAll(s, 'abcdef', '2');
     t.is(await s.wait(s.client.raw.count('default', { snapshot: true })), 6);
     node.start();
@@ -126,7 +126,7 @@ test(
       s.cluster.network.cut(id, leader, Number.POSITIVE_INFINITY);
     }
     const once = snapshotsOf(s.client.raw).take('default', { leftMs: () => 5000, retryForMs: 0 });
-    await t.throwsAsync(s.wait(once), { message: /^no snapshot was taken/ });
+    await t.throwsAsync(s.wait(once), { message: /^cannot take a snapshot/ });
     t.is(counted(s, 'scanSnapshotsTaken'), 0);
   }),
 );

@@ -8,7 +8,11 @@ import { Bucket } from '../../src/client/sdk/bucket.js';
 import { bytes, text } from '../../src/client/sdk/index.js';
 import { ending, name, story } from './transaction-stories.js';
 
-const ofAnother = { code: 'BAD_REQUEST', happened: 'no', message: 'the request id was that of another transaction' };
+const ofAnother = {
+  code: 'BAD_REQUEST',
+  happened: 'no',
+  message: 'the request id was already used for a different transaction; use a new id',
+};
 
 story('a request id is refused with other keys or operations than it was stored with', async (t, door) => {
   const { bucket, values } = door;

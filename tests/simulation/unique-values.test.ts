@@ -176,7 +176,7 @@ test.serial(
     await put(s, 'long', user([...numbers(256, 1000), 0]));
     t.regex(
       await makeUnique(),
-      /^NOT_UNIQUE: .* more than 256 different elements, which cannot all be compared: long$/,
+      /^NOT_UNIQUE: .* more than 256 distinct elements, too many to check for duplicates: long\. Change or delete these keys, then create the index again\.$/,
     );
     await put(s, 'long', user(numbers(256, 1000)));
     t.is(await makeUnique(), 'ok');

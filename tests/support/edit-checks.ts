@@ -74,7 +74,7 @@ export const editChecks: Readonly<Record<string, MergingCheck>> = {
   async 'a wrong edit is refused with the reason'(client, root) {
     const wrong: readonly (readonly [string, unknown, RegExp])[] = [
       ['set', [{ op: 'add', member: 'x' }], /member/],
-      ['set', [{ op: 'add', members: 'xy' }], /members are a list/],
+      ['set', [{ op: 'add', members: 'xy' }], /members must be an array/],
       ['set', [{ op: 'append' }], /unknown change append/],
       ['map', [{ op: 'put', value: 'v' }], /requires a field/],
       ['map', [{ op: 'enable', field: 'e', ttlMs: 2 ** 50 }], /at most ten years/],

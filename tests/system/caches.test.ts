@@ -85,5 +85,5 @@ t.test('without an eviction policy every API refuses writes that add data, and a
   const leaderless = await cluster.kvctl(['bucket', 'create', 'likes', '--mode', 'leaderless', '--max-bytes', '1MiB']);
   t.match(leaderless, { code: 2, stderr: /a leaderless bucket takes no maxBytes/ });
   const unknown = await cluster.kvctl(['bucket', 'config', 'quota', '--evict', 'mru']);
-  t.match(unknown, { code: 2, stderr: /--evict is one of lru, lfu, fifo/ });
+  t.match(unknown, { code: 2, stderr: /--evict must be one of lru, lfu, fifo/ });
 });

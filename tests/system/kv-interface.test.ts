@@ -100,7 +100,7 @@ t.test('an unsupported request is refused with an explanation, and nothing is wr
   t.equal((await old.request('kv.exists.carts.a', '', { timeout: 60_000 })).string(), 'false');
   const small = await kvm.open('small');
   await t.rejects(small.put('a', 'x'.repeat(101)), { code: 10054, message: /TOO_LARGE: .*100/ });
-  await t.rejects(small.create('a', 'x', 'soon'), { message: /"soon" is no time to live/ });
+  await t.rejects(small.create('a', 'x', 'soon'), { message: /invalid TTL: "soon"/ });
   t.equal(await small.get('a'), null);
 });
 
@@ -136,7 +136,7 @@ t.test('a watch resumes when servers and nodes come back', async (t) => {
   await cluster.untilSettled();
   await kv.delete('c.1');
   t.match((await second).value, { key: 'c.1', operation: 'DEL' });
-  await t.rejects(kv.watch({ resumeFromRevision: 7 }), { message: /leave resumeFromRevision out/ });
+  await t.rejects(kv.watch({ resumeFromRevision: 7 }), { message: /omit resumeFromRevision/ });
   await t.rejects((await kvm.open('nowhere')).watch(), { code: 10059 });
 });
 

@@ -148,7 +148,7 @@ for (const ordered of [false, true]) {
     const restored = watchers.map((read) => read('PUT a saved', 'DEL b'));
     await backup('restore', directory, name, '--replace');
     await Promise.all(restored);
-    t.ok(await warningWith('reports the removal only of keys that it has delivered'));
+    t.ok(await warningWith('reports removals only for keys that it has delivered'));
 
     if (ordered) {
       const later = await kv.put('c', 'later');

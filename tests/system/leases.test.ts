@@ -79,7 +79,10 @@ t.test('leases work with the key in the subject', async (t) => {
 t.test('leaderless buckets have no leases', async (t) => {
   t.equal((await cluster.kvctl(['bucket', 'create', 'loose', '--mode', 'leaderless'])).code, 0);
   const grant = client.grant('loose', '{a}/b', 5000);
-  await t.rejects(grant, { code: 'BAD_REQUEST', message: /grant is not for bucket loose, .*leases need a leader/ });
+  await t.rejects(grant, {
+    code: 'BAD_REQUEST',
+    message: /cannot use grant in bucket loose: leaderless buckets do not support leases/,
+  });
   const put = client.put('loose', '{a}/c', 'x', { lease: '{a}/b' });
   await t.rejects(put, { code: 'BAD_REQUEST', message: /lease is not for a leaderless bucket/ });
 });

@@ -366,7 +366,7 @@ t.test('following ends by name when the target is written or the source is repla
   await there.streams.delete('KV_replaced');
   const again = await createKv(there, 'replaced');
   for (const key of ['a', 'b']) await again.put(key, 'y');
-  t.match(await replaced, { stderr: /has no stream KV_replaced|was deleted and created again/ });
+  t.match(await replaced, { stderr: /has no stream KV_replaced|was deleted and recreated/ });
   t.equal(await revisionOf('replaced'), 1);
 });
 
@@ -390,7 +390,7 @@ t.test('a source with a domain and users is reached with a login of its own', as
   t.match(await run(hub.url.replace('//', '//reader:secret@')), { code: 7, stderr: /CONSUMER\.CREATE\.KV_far/ });
   t.match(await run(hub.url.replace('//', '//owner:secret@'), 'spoke'), {
     code: 1,
-    stderr: /no JetStream listens on \$JS\.spoke\.API/,
+    stderr: /no responders on \$JS\.spoke\.API/,
   });
   t.match(await run('older'), { code: 2, stderr: /--from must be a NATS URL, or a name under "remotes"/ });
   t.match(await run('old'), { code: 0 });

@@ -63,7 +63,7 @@ t.test('an application with a bucket can do everything with its keys, and nothin
   await t.rejects(overBuckets, {
     code: 'DENIED',
     happened: 'no',
-    message: /rights to each of carts, users.* --refresh/,
+    message: /rights to each of the buckets carts, users.* --refresh/,
   });
   await store.close();
 });
@@ -215,7 +215,7 @@ t.test('a value that is too large for a page of a snapshot is read by its key, u
   t.ok(isDeepStrictEqual(await read(() => carts.put('web.escaped.e', 'later')), written));
   await t.rejects(
     read(() => carts.put('web.escaped.d', 'later')),
-    { code: 'SNAPSHOT_LOST', message: /too large for a page/ },
+    { code: 'SNAPSHOT_LOST', message: /too large for a scan page/ },
   );
   await until('the snapshots are released', async () => (await openSnapshots()) === 0);
   await carts.deleteMany([...written.map(([key]) => key), 'web.escaped.e']);

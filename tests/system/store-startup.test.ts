@@ -52,20 +52,20 @@ t.test('no error of connect shows a secret', async (t) => {
     [/refused the log-in/, () => connect(`tls://anna:hunter2@${place}`, { tls })],
     [/refused the log-in/, () => connect(`tls://anna:hunter2,hunter2@${place}, tls://hunter2@${place}`, { tls })],
     [/without a path or query/, () => connect(`${url}?token=hunter2`)],
-    [/exclude each other/, () => connect(`tls://hunter2@${place}`, { servers: url })],
-    [/got none/, () => connect(undefined as never, { token: 'hunter2' })],
-    [/give them as nkeySeed/, () => connect(url, { nkeySeedFile: nkeySeed })],
-    [/give them as tls.key/, () => connect(url, { tls: { keyFile: '-----BEGIN PRIVATE KEY-----\nhunter2' } })],
-    [/a path goes into credentialsFile/, () => connect(url, { credentials: 'hunter2' })],
+    [/cannot be combined with/, () => connect(`tls://hunter2@${place}`, { servers: url })],
+    [/URL passed to connect is missing/, () => connect(undefined as never, { token: 'hunter2' })],
+    [/pass the contents as nkeySeed/, () => connect(url, { nkeySeedFile: nkeySeed })],
+    [/pass the contents as tls.key/, () => connect(url, { tls: { keyFile: '-----BEGIN PRIVATE KEY-----\nhunter2' } })],
+    [/pass a path as credentialsFile/, () => connect(url, { credentials: 'hunter2' })],
     [/nkeySeed and nkeySeedFile exclude/, () => connect(url, { nkeySeed, nkeySeedFile: 'seed' })],
     [/credentialsFile and nkeySeed exclude/, () => connect(url, { nkeySeed, credentialsFile: 'user.creds', tls })],
     [/credentials and nkeySeedFile exclude/, () => connect(url, { credentials, nkeySeedFile: 'seed', tls })],
-    [/URL 2 has a scheme other than/, () => connect([url, `ssl://hunter2@${place}`], { tls })],
-    [/URL has a scheme other than/, () => connect(`nats+tls://anna:hunter2@${place}`, { tls })],
+    [/URL 2 must have the scheme/, () => connect([url, `ssl://hunter2@${place}`], { tls })],
+    [/URL must have the scheme/, () => connect(`nats+tls://anna:hunter2@${place}`, { tls })],
     [/WebSocket addresses/, () => connect(`wss://hunter2@${place}`)],
     [/cannot read .*absent/, () => connect({ config: cluster.configOf('admin'), credentialsFile: 'absent.creds' })],
     [/cannot log in/, () => connect(url, { nkeySeed: `${nkeySeed}AAAA`, tls })],
-    [/give the option inboxPrefix/, () => connect(url, { nkeySeed, tls })],
+    [/set the option inboxPrefix/, () => connect(url, { nkeySeed, tls })],
   ];
   for (const [message, attempt] of attempts) {
     const error = await attempt().catch((thrown: unknown) => thrown);
@@ -78,7 +78,10 @@ t.test('instances that start at once all get their buckets, and a difference is 
   // `kvctl up` has created the applications' buckets without settings.
   for (const { name } of await administrator.admin.buckets()) await administrator.admin.removeBucket(name);
   const indexes = [{ name: 'email', on: '$.email', unique: true }];
-  await t.rejects(application.ensureBucket('users', { indexes }), { code: 'DENIED', message: /no bucket users/ });
+  await t.rejects(application.ensureBucket('users', { indexes }), {
+    code: 'DENIED',
+    message: /bucket users does not exist/,
+  });
   const times = <T>(start: () => Promise<T>) => Promise.all(Array.from({ length: 8 }, start));
   for (const info of await times(() => administrator.ensureBucket('users', { indexes }))) t.same(info.indexes, indexes);
   const settings = { ttl: '1h', maxBytes: 2 ** 30, evict: 'auto', history: 1, metadata: {} } as const;
@@ -106,7 +109,7 @@ t.test('instances that start at once all get their buckets, and a difference is 
     happened: 'unknown',
     message: /^created bucket drafts, index visits; then: an index is named/,
   });
-  await t.rejects(limited.ensureBucket('sessions'), { code: 'DENIED', message: /the right to read all of it/ });
+  await t.rejects(limited.ensureBucket('sessions'), { code: 'DENIED', message: /the right to read the whole bucket/ });
   await t.rejects(administrator.admin.createBucket('sessions', settings), { code: 'CONFLICT' });
   t.match(await cluster.output('bucket', 'create', 'sessions', '--ttl', '1h', '--if-missing'), /exists already/);
   t.match(await cluster.kvctl('bucket', 'create', 'sessions', '--ttl', '2h', '--if-missing'), { code: 4 });
@@ -232,7 +235,7 @@ for (const [role, store] of Object.entries(stores)) {
       message: /^keepTtl is not for a lead/,
     });
     const once = likes.update('k', String, { requestId: 'id', initial: '' });
-    await t.rejects(once, { code: 'BAD_REQUEST', message: /^requestId is not for a leaderless/ });
+    await t.rejects(once, { code: 'BAD_REQUEST', message: /^requestId is not supported in a leaderless/ });
   });
 }
 
@@ -311,7 +314,7 @@ t.test('a filter does not widen what a login may read, and a wrong one is refuse
   ]);
   t.same(await listOf(sessions.keys({ prefix: 'web.', filter: '*.secret' })), ['web.secret']);
   await t.rejects(sessions.count({ filter: 'web.user*' }), { code: 'BAD_REQUEST', message: /wildcard inside a token/ });
-  t.throws(() => sessions.watch({ key: 'web.1', filter: '>' }), { message: /filter and key exclude each other/ });
+  t.throws(() => sessions.watch({ key: 'web.1', filter: '>' }), { message: /filter cannot be combined with key/ });
 });
 
 t.test('kvctl and ringraft/kv have the nodes apply their filters', async (t) => {

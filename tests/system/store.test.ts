@@ -134,7 +134,7 @@ t.test('binary keys and values are never converted to text', async (t) => {
   t.same((await raw.get(key))?.value, key);
   const asText = store.bucket('other', { codec: text });
   const error = await errorOf(listOf(asText.keys()));
-  t.match(error.message, /no text/);
+  t.match(error.message, /not valid UTF-8/);
   await raw.delete(key);
 });
 

@@ -53,7 +53,7 @@ t.test('a snapshot scan has the same total through every door while money moves'
     for (let next: object | undefined = { snapshot: true }; next !== undefined; ) {
       const body = JSON.stringify({ ...next, limit: 2, timeoutMs: 50_000 });
       const page: SnapshotPage = (await nats.request('kv.scan.bank', body, { timeout: 60_000 })).json();
-      if (page.error?.message.startsWith('no snapshot was taken')) continue;
+      if (page.error?.message.startsWith('cannot take a snapshot')) continue;
       if (page.error !== undefined) throw new Error(JSON.stringify(page.error));
       values.push(...page.items.map(({ value }) => value));
       next = page.more ? { snapshotId: page.snapshotId, after: page.resumeAfter } : undefined;

@@ -37,7 +37,7 @@ t.test('duplicates are reported, and the index stays non-unique until there are 
     ['dora', {}],
   ]);
   const refused = await cluster.kvctl(['bucket', 'index', 'users', 'email', '$.email', '--unique']);
-  t.match(refused, { code: 4, stderr: /not unique: one value is that of several keys: bertha, bob/ });
+  t.match(refused, { code: 4, stderr: /cannot be made unique: 1 value is shared by several keys: bertha, bob/ });
   t.notMatch(await kvctl('bucket', 'info', 'users'), /unique/);
   await users.put('emil', { email: 'b@x' });
   await users.deleteMany(['bertha', 'emil']);
@@ -184,7 +184,7 @@ t.test('a restore keeps a list that is too long for its unique index, and says s
     /copy: 1 key; unique index all has lists that are too long to check for duplicates, and refuses new ones/,
   );
   const refused = await cluster.kvctl(['bucket', 'index', 'copy', 'all', '$', '--unique']);
-  t.match(refused, { code: 4, stderr: /more than 256 different elements, which cannot all be compared: old/ });
+  t.match(refused, { code: 4, stderr: /more than 256 distinct elements, too many to check for duplicates: old/ });
 });
 
 t.test('dropping the index lifts the constraint', async (t) => {

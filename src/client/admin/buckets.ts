@@ -22,7 +22,10 @@ export async function runBucketCommand(
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {
   const answer = await client.manage(request, timeoutMs);
   if ('bucket' in answer) return { bucket: wholeBucket(answer.bucket), epoch: answer.epoch };
-  throw new RingraftError('BAD_REQUEST', 'the manager gave an answer of another kind than asked for');
+  throw new RingraftError(
+    'BAD_REQUEST',
+    'unexpected response from the manager; check that the client and the nodes run compatible releases',
+  );
 }
 
 export async function fetchBuckets(client: RingraftClient, timeoutMs: number) {

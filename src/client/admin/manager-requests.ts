@@ -4,7 +4,10 @@ import type { ClusterMap, ClusterView, ManagerRequest, MapChange, NodeView } fro
 import type { RingraftClient } from '../core/index.js';
 
 const unexpected = (): RingraftError =>
-  new RingraftError('BAD_REQUEST', 'the manager gave an answer of another kind than asked for');
+  new RingraftError(
+    'BAD_REQUEST',
+    'unexpected response from the manager; check that the client and the nodes run compatible releases',
+  );
 
 export async function fetchView(client: RingraftClient, timeoutMs: number): Promise<ClusterView> {
   const answer = await client.manage({ op: 'view' }, timeoutMs);

@@ -43,7 +43,7 @@ export function checkSameSettings(bucket: MapBucket, wanted: RequestedBucketSett
   const advice = isPlain && (isOfKind || wanted.mode === 'leaderless') ? `. ${kindAdvice}` : '';
   throw new RingraftError(
     'CONFLICT',
-    `bucket ${bucket.name} exists with other settings: ${words.join(', ')}; nothing was changed${advice}`,
+    `bucket ${bucket.name} already exists with different settings: ${words.join(', ')}; nothing was changed${advice}`,
     { fields: { bucket: bucket.name, settings: different.map(({ name }) => name) } },
   );
 }

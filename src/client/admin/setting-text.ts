@@ -12,7 +12,7 @@ export function parseSetting({ kind, words = [] }: BucketSetting, text: string, 
       try {
         return JSON.parse(text);
       } catch {
-        throw new RingraftError('BAD_REQUEST', `${what} is a JSON object, such as {"owner":"shop"}, not ${text}`);
+        throw new RingraftError('BAD_REQUEST', `${what} must be a JSON object, such as {"owner":"shop"}, not ${text}`);
       }
     case 'boolean':
     case 'switch':
@@ -25,10 +25,10 @@ export function parseSetting({ kind, words = [] }: BucketSetting, text: string, 
       return parseCount(text, what, 1);
     case 'fraction':
       if (/^\d*\.?\d+$/.test(text) && Number(text) <= 1) return Number(text);
-      throw new RingraftError('BAD_REQUEST', `${what} is a number from 0 to 1, not ${text}`);
+      throw new RingraftError('BAD_REQUEST', `${what} must be a number from 0 to 1, not ${text}`);
     case 'choice':
     case 'policy':
       if (words.includes(text)) return text;
-      throw new RingraftError('BAD_REQUEST', `${what} is one of ${words.join(', ')}, not ${text}`);
+      throw new RingraftError('BAD_REQUEST', `${what} must be one of ${words.join(', ')}, not ${text}`);
   }
 }

@@ -9,15 +9,15 @@ import {
 import type { ClusterTraffic } from './node-traffic.js';
 
 const stepWords: Readonly<Record<OperationStep, string>> = {
-  lockedMs: 'behind a transaction',
-  queuedMs: 'before the log',
-  loggedMs: 'to write the log',
-  majorityMs: 'for the majority',
-  appliedMs: 'to apply it',
-  leaderMs: 'to ask who leads',
-  stateMs: 'for the state',
-  valueMs: 'to read the value',
-  answerMs: 'to answer',
+  lockedMs: 'waiting for a lock',
+  queuedMs: 'waiting for the log',
+  loggedMs: 'syncing the log',
+  majorityMs: 'replicating',
+  appliedMs: 'applying',
+  leaderMs: 'confirming the leader',
+  stateMs: 'waiting for earlier writes',
+  valueMs: 'fetching the value',
+  answerMs: 'responding',
 };
 
 /** Steps that take no more than this fraction of the total time are omitted. */
@@ -38,8 +38,8 @@ export function mainStepsOf({
   // A node of an older release reports only two steps.
   if (waitedMs === undefined) return [];
   const [before, behind] = isReadKind(kind as OperationKind)
-    ? (['until it was sure to show the newest', 'to find the value'] as const)
-    : (['until it was in the log', 'until a majority had it and it was done'] as const);
+    ? (['confirming that the replica is current', 'fetching the value'] as const)
+    : (['waiting for the log', 'replicating and applying'] as const);
   return [
     { ms: waitedMs, text: before },
     { ms: tookMs - waitedMs, text: behind },

@@ -61,8 +61,8 @@ export const isAllUnique = ({ count, longLists }: EqualValues): boolean => count
 export function equalValuesWords({ count, named, longLists }: EqualValues): string {
   const groups = named.map((keys) => keys.join(', ')).join('; ');
   const more = count > named.length ? `; and ${count - named.length} more` : '';
-  const values = count === 1 ? 'one value is that of several keys' : `${count} values are those of several keys`;
-  const ofLists = `keys have more than ${maxElements} different elements, which cannot all be compared`;
+  const values = count === 1 ? '1 value is shared by several keys' : `${count} values are shared by several keys`;
+  const ofLists = `these keys have more than ${maxElements} distinct elements, too many to check for duplicates`;
   return [
     ...(count === 0 ? [] : [`${values}: ${groups}${more}`]),
     ...(longLists === undefined ? [] : [`${ofLists}: ${longLists.join(', ')}`]),
@@ -117,7 +117,7 @@ export async function createUniqueIndex(
   } catch (error) {
     // A NOT_UNIQUE error already says that the index exists and is not unique.
     if (isRingraftError(error, 'NOT_UNIQUE')) throw error;
-    throw afterEffect(error, `index ${index} of bucket ${name} was created, and is not unique yet`);
+    throw afterEffect(error, `index ${index} of bucket ${name} was created, but is not unique yet`);
   }
 }
 
@@ -130,20 +130,20 @@ async function makeUnique(
   const { name, index } = order;
   const until = (doing: string, partOf: (held: IndexState) => number): Promise<boolean> =>
     waitUntil(waiter, {
-      unmet: () => `${doing} goes on`,
+      unmet: () => `still ${doing}`,
       timeoutMs: undefined,
       ...(everyMs !== undefined && { everyMs }),
       look: async () => {
         const held = await fetchIndexStates(client, await fetchMap(client, timeoutMs), id, timeoutMs);
         const part = held === undefined || held.length === 0 ? 0 : lowest(held.map(partOf), 1);
-        onProgress(part, held === undefined ? 'waits for a node that does not answer' : doing);
+        onProgress(part, held === undefined ? 'waiting for a node that does not respond' : doing);
         return part === 1;
       },
       onSilence: (reason) => onProgress(0, reason),
     });
   if (!(await until('building', (held) => held?.part ?? 0))) return undefined;
   await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'checking' }, timeoutMs);
-  if (!(await until('telling all shards', (held) => (held?.isUnique === true ? 1 : 0)))) return undefined;
+  if (!(await until('updating all shards', (held) => (held?.isUnique === true ? 1 : 0)))) return undefined;
   let looked = 0;
   const equal = await findEqual(client, order, {
     onLooked: () => {
@@ -152,7 +152,7 @@ async function makeUnique(
   });
   if (isAllUnique(equal)) return runBucketCommand(client, { op: 'setUnique', name, index, unique: 'kept' }, timeoutMs);
   await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'none' }, timeoutMs);
-  const message = `index ${index} of bucket ${name} is there, and is not unique: ${equalValuesWords(equal)}`;
+  const message = `index ${index} of bucket ${name} exists, but cannot be made unique: ${equalValuesWords(equal)}. Change or delete these keys, then create the index again.`;
   const { named, longLists } = equal;
   throw new RingraftError('NOT_UNIQUE', message, { fields: { index, keys: named, ...(longLists && { longLists }) } });
 }

@@ -48,12 +48,14 @@ export async function waitUntil({ clock, signal }: Waiter, waiting: Waiting): Pr
         // A CONFLICT from `look` already says what became of the command.
         throw happened === 'no' || isRingraftError(error, 'CONFLICT')
           ? error
-          : afterEffect(error, 'the work has begun');
+          : afterEffect(error, 'the command has started');
       }
-      onSilence(error.code === 'NO_LEADER' ? 'no manager at the moment' : `no answer at the moment (${error.code})`);
+      onSilence(
+        error.code === 'NO_LEADER' ? 'waiting for a manager to be elected' : `waiting for a response (${error.code})`,
+      );
     }
     if (timeoutMs !== undefined && clock.nowMs() - startedMs >= timeoutMs) {
-      const message = `not done within ${formatDuration(timeoutMs)}: ${unmet()}`;
+      const message = `timed out after ${formatDuration(timeoutMs)}: ${unmet()}`;
       throw new RingraftError('TIMEOUT', message, { happened });
     }
     await pauseUnlessAborted(clock, everyMs, signal);

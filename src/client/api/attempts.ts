@@ -211,7 +211,11 @@ export class Attempts {
     if (happened === 'unknown' && !attempt.requests.every((pending) => pending.isRepeatable)) return;
     this.onUndelivered(
       attempt,
-      new RingraftError('UNREACHABLE', `no node listens on ${attempt.subject}`, { happened }),
+      new RingraftError(
+        'UNREACHABLE',
+        `no node is subscribed to ${attempt.subject}; check that the nodes are running`,
+        { happened },
+      ),
     );
   }
 

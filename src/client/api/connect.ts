@@ -25,7 +25,7 @@ const requestsOptions = knownOptions({
   cluster: unused,
   door: unused,
   prefix: {
-    is: 'one or more tokens of a subject',
+    is: 'a NATS subject without wildcards',
     accepts: (value) => typeof value === 'string' && /^[^\s.*>]+(\.[^\s.*>]+)*$/.test(value),
   },
 });
@@ -37,7 +37,7 @@ const requestsOptions = knownOptions({
 export function connectRequests(bus: Bus, options: RequestsOptions): RequestsClient {
   const wrong = wrongOption(options, requestsOptions);
   if (wrong !== undefined) throw wrong;
-  if (options.prefix === undefined) throw new RingraftError('BAD_REQUEST', 'the option prefix is missing');
+  if (options.prefix === undefined) throw new RingraftError('BAD_REQUEST', 'the option prefix is required');
   return new RequestsClient({
     bus,
     prefix: options.prefix,

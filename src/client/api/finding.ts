@@ -67,7 +67,7 @@ class FindCall<T> extends FormCall implements ApiCall<T> {
   protected keyForm(timeoutMs: number): Outgoing | string {
     const { where, prefix, rank, ...options } = this.asked;
     const inSubject = behindBucket({ prefix: asBytes(prefix), isExact: false });
-    if (inSubject === undefined) return 'the prefix does not fit into one';
+    if (inSubject === undefined) return 'this prefix cannot be part of a subject';
     const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
     for (const [name, value] of Object.entries(options)) {
       if (value !== undefined) headers[requestHeaders[name as keyof typeof options]] = String(value);
@@ -111,7 +111,10 @@ const denied = (error: unknown): never => {
 function askedBy(where: Where, options: FindOptions): FindParameters {
   const { prefix, reverse, keysOnly, after, consistency, available, everyPlace } = options;
   if (everyPlace === true)
-    throw new RingraftError('BAD_REQUEST', 'everyPlace cannot be asked for on the public subjects');
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'everyPlace is not supported by the NATS API; it requires the direct client',
+    );
   scanLimit(options);
   const { index, conditions } = parseWhere(where);
   // Any level other than `one` is served as linearizable.

@@ -50,7 +50,7 @@ export abstract class FormCall<Arguments extends unknown[] = [timeoutMs: number]
     const message = this.keyForm(...given);
     if (typeof message !== 'string') return message;
     if (this.tryOtherForm()) return this.bodyForm(...given);
-    const text = `NATS lets this user name keys of bucket ${bucket} in subjects alone, and ${message}`;
+    const text = `this login may access keys of bucket ${bucket} only by naming them in the NATS subject, but ${message}; use a login with rights to the whole bucket`;
     throw new RingraftError('DENIED', text, { fields: { bucket } });
   }
 

@@ -116,7 +116,7 @@ export class KeyBatch implements Carrier, AttemptHandler {
       // A write that is still in flight after a later call has ended was resent, and refused in its earlier attempt.
       const mayBeAnswered = pending.state === RequestState.Sent && !(isWrite(pending) && isLaterDecided);
       if (isOvertaken && !pending.isSettled && !mayBeAnswered) {
-        const message = 'the call got no result, and cannot be repeated after a later call on its key';
+        const message = 'the call got no result, and was not retried because a later call on its key has overtaken it';
         this.deps.exchange.fail(pending, pending.refusal ?? new RingraftError('BUSY', message));
       }
       isLaterDecided ||= pending.isDecided;

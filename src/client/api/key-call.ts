@@ -98,7 +98,7 @@ export class KeyApiCall extends FormCall implements ApiCall<OperationResult> {
   /** Like `read`, for the operation's result in a batch. */
   readResult(answer: PublicKeyAnswer): OperationResult {
     if (!answer.error && answer.revision == null && answer.found == null && answer.context == null) {
-      throw senseless(this.subject, 'it tells no revision', this.isWrite);
+      throw senseless(this.subject, 'it has no revision', this.isWrite);
     }
     const result = resultOf(answer, this.bucket);
     this.place.isLeaderless = result.merged.length > 0;

@@ -94,16 +94,18 @@ const maxSubjectBytes = 3900;
 /** Why the key cannot be appended to `subject`; undefined if it can. */
 function unfitKey(key: Buffer, subject: string): string | undefined {
   const unfit = isUtf8(key) ? unfitForSubject(key.toString()) : 'bytes that are not UTF-8';
-  if (unfit !== undefined) return `a key with ${unfit} does not fit there`;
-  return subject.length + key.length >= maxSubjectBytes ? `a key of ${key.length} bytes does not fit there` : undefined;
+  if (unfit !== undefined) return `a key with ${unfit} cannot be part of a subject`;
+  return subject.length + key.length >= maxSubjectBytes
+    ? `a key of ${key.length} bytes is too long for a subject`
+    : undefined;
 }
 
 /** Why the key form cannot express the operation; undefined if it can. */
 export function unfitForKeyForm({ operation, options }: KeyRequest, subject: string): string | undefined {
-  if (operation.condition === ConditionKind.Value) return 'ifValue does not fit there';
+  if (operation.condition === ConditionKind.Value) return 'such a request cannot have ifValue';
   const { requestId } = options;
   if (requestId !== undefined && !fitsHeader(requestId)) {
-    return 'a request id with blanks at its ends or control characters does not fit there';
+    return 'such a request cannot have a request id with control characters or surrounding spaces';
   }
   return unfitKey(operation.key, subject);
 }

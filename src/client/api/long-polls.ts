@@ -322,7 +322,11 @@ export class LongPolls {
       this.nodes.forget();
       this.send(request);
     } else {
-      const error = new RingraftError('UNREACHABLE', `no node listens on ${subject}`, { fields: { subject } });
+      const error = new RingraftError(
+        'UNREACHABLE',
+        `no node is subscribed to ${subject}; check that the nodes are running`,
+        { fields: { subject } },
+      );
       this.fail(request, error);
     }
   }

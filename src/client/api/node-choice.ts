@@ -69,7 +69,7 @@ export class NodeChoice {
     this.chosen = undefined;
     if (++this.givenUp !== worthTelling) return;
     this.parts.onFailing?.(
-      new RingraftError('NO_LEADER', 'no node that answers hears the leaders of all watched shards'),
+      new RingraftError('NO_LEADER', 'no responding node can reach the leaders of all watched shards'),
     );
   }
 

@@ -62,7 +62,7 @@ export const scanPages = (parts: PagesParts, options: ScanOptions): AsyncGenerat
 
 async function* scan(parts: PagesParts, options: ScanOptions): AsyncGenerator<ScanItem> {
   if (options.withOver === true)
-    throw new RingraftError('BAD_REQUEST', 'withOver cannot be asked for on the public subjects');
+    throw new RingraftError('BAD_REQUEST', 'withOver is not supported by the NATS API; it requires the direct client');
   parts.checkOpen();
   const pages = new Pages(parts, options);
   const signal = signalIn(options);
@@ -215,7 +215,8 @@ class Pages {
         ...abortedWith(this.options),
       });
       if (this.options.snapshot === true && found?.revision !== listed.revision) {
-        const message = 'a value of the snapshot is too large for a page (max_payload), and its key has changed since';
+        const message =
+          'a value is too large for a scan page and has changed since the snapshot was taken; scan again, or raise max_payload in NATS';
         throw new RingraftError('SNAPSHOT_LOST', message);
       }
       if (found === undefined) continue;

@@ -111,14 +111,14 @@ export class PendingRequest implements Cancellable {
     const { timeoutMs, subject, refusal, stream, happened } = this;
     if (this.awaited !== 0 || this.isUncertain) {
       const also = stream === undefined ? '' : streamWords(stream, subject);
-      return new RingraftError('TIMEOUT', `no answer on ${subject} within ${Math.round(timeoutMs)} ms${also}`, {
+      return new RingraftError('TIMEOUT', `no response on ${subject} within ${Math.round(timeoutMs)} ms${also}`, {
         happened,
         fields: stream === undefined ? { subject } : { subject, stream },
       });
     }
     if (refusal !== undefined) return refusal;
     return isConnected
-      ? new RingraftError('TIMEOUT', `the request never left this client; gave up after ${timeoutMs} ms`)
+      ? new RingraftError('TIMEOUT', `the request was still queued in the client; gave up after ${timeoutMs} ms`)
       : new RingraftError('UNREACHABLE', `not connected to NATS for ${timeoutMs} ms`);
   }
 }

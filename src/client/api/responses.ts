@@ -35,7 +35,7 @@ import { reasonOf } from './released-errors.js';
 
 /** The error for a malformed response, which leaves the outcome of a write unknown. */
 export const senseless = (subject: string, why: string, isWrite: boolean): RingraftError =>
-  new RingraftError('BAD_REQUEST', `the answer to ${subject} makes no sense: ${why}`, {
+  new RingraftError('BAD_REQUEST', `invalid response on ${subject}: ${why}`, {
     happened: isWrite ? 'unknown' : 'no',
   });
 
@@ -57,7 +57,7 @@ const isErrorCode = (code: unknown): code is ErrorCode => errorCodes.includes(co
 
 export function errorOf(error: PublicError, bucket: string): RingraftError {
   const { code, message, happened, revision, context, scope } = error;
-  const said = message || `the node answered ${code}`;
+  const said = message || `the node responded with ${code}`;
   if (code === 'CONFLICT' && context == null && happened !== 'unknown') return new ConflictError(said, revision ?? 0);
   const { missing, option, index } = reasonOf(error);
   const fields = {

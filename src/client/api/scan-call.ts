@@ -166,7 +166,7 @@ export function readPage(message: BusMessage, subject: string, bucket: string): 
   );
   const { resumeAfter } = answer;
   // Without `resumeAfter`, the scan would restart from the beginning forever.
-  if (answer.more && !resumeAfter) throw senseless(subject, 'it does not tell where to go on', false);
+  if (answer.more && !resumeAfter) throw senseless(subject, 'it has no position to resume from', false);
   return {
     pairs,
     resumeAfter: answer.more && resumeAfter ? asBuffer(resumeAfter) : undefined,
@@ -189,7 +189,7 @@ const lifetimesIn = (fields: JsonItem) => ({
 
 function jsonPage(message: BusMessage, subject: string): ReturnType<typeof decodeAnswer<'KvScanAnswer'>> {
   const page = parseObject(message.payload);
-  if (page === undefined || !Array.isArray(page.items)) throw senseless(subject, 'it is no page of a scan', false);
+  if (page === undefined || !Array.isArray(page.items)) throw senseless(subject, 'it is not a scan page', false);
   const items = page.items.map((item: unknown) => {
     const fields = (typeof item === 'object' && item !== null ? item : {}) as JsonItem;
     const key = bytesOfField(fields, 'key');

@@ -60,16 +60,16 @@ export class ScopeChoice {
     const details = { happened: error.happened, cause: error };
     // Only a node of release 0.2 says this: it takes the mark for the name of a bucket.
     if (error.message.startsWith(`the subject allows keys of bucket ${scopeMark} alone`)) {
-      const needed = `feature level ${levelFor('scopedTransactions')} is needed for an application's transaction over several buckets`;
-      return new RingraftError('CONFIG', `${needed}; a node has an older release: update all nodes`, details);
+      const needed = `an application's transaction over several buckets requires feature level ${levelFor('scopedTransactions')}`;
+      return new RingraftError('CONFIG', `${needed}, but a node runs an older release; upgrade all nodes`, details);
     }
     // Only a denial by NATS has a subject.
     if (error.fields.subject === undefined || !String(error.fields.subject).startsWith(this.root)) return error;
     if (error.happened === 'no') checkScopeSize(this.scope);
     const buckets = this.scope.map(({ bucket }) => bucket).join(', ');
     const message =
-      `NATS refuses this user the publish to ${this.ofBuckets}: it needs rights to each of ${buckets}. If it has them, ` +
-      'run `kvctl init --secure DIR --refresh`, which also says how many buckets it may combine, and reload nats-server';
+      `NATS refuses this user the publish to ${this.ofBuckets}: the login needs rights to each of the buckets ${buckets}. If it has them, ` +
+      'run `kvctl init --secure DIR --refresh`, which also shows how many buckets it may combine, and reload nats-server';
     return new RingraftError('DENIED', message, { ...details, fields: { ...error.fields, subject: this.ofBuckets } });
   }
 }

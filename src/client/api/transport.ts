@@ -36,9 +36,12 @@ function keyRequestOf({ method, key, value, options }: KeyCall, maxPayloadBytes:
   const { name, kind, isRead, tellsOldValue } = method;
   if (isRead) checkReadNumbers(options);
   else if (!isQuorum(options.writeQuorum)) {
-    throw new RingraftError('BAD_REQUEST', `writeQuorum is a number of nodes from 1, not ${options.writeQuorum}`);
+    throw new RingraftError('BAD_REQUEST', `writeQuorum must be a positive integer, not ${options.writeQuorum}`);
   } else if (tellsOldValue && (options.maxOldValueBytes ?? maxPayloadBytes) < maxPayloadBytes) {
-    throw new RingraftError('BAD_REQUEST', 'maxOldValueBytes cannot be asked for on the public subjects');
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'maxOldValueBytes is not supported by the NATS API; it requires the direct client',
+    );
   }
   const operation = isRead
     ? readOperation(noBucketId, key, options, kind)

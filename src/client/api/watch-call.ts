@@ -172,7 +172,7 @@ export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: 
     const { isExact, filter } = this.watched;
     const { since, isFresh } = this.asked;
     const behind = behindBucket(this.watched);
-    if (behind === undefined) return 'these do not fit there';
+    if (behind === undefined) return 'the watched key or prefix cannot be part of a subject';
     const headers = {
       ...named,
       [requestHeaders.timeoutMs]: String(timeoutMs),
@@ -191,7 +191,7 @@ export class WatchCall extends FormCall<[timeoutMs: number, beat: string, node: 
     const body = checkedResponse('KvWatchAnswer', message, subject, this.bucket);
     const page = body === undefined ? jsonPage(message, subject) : protobufPage(body, subject);
     // Without a token, the watch would restart from the beginning forever.
-    if (page.since === '') throw senseless(subject, 'it does not tell where to go on', false);
+    if (page.since === '') throw senseless(subject, 'it has no resume token', false);
     const leader = message.headers?.[leaderHeader];
     return leader === undefined ? page : { ...page, leader };
   }
@@ -215,7 +215,7 @@ export function behindBucket({ prefix, isExact }: Pick<Watched, 'prefix' | 'isEx
 
 const operationOf = (op: unknown, subject: string): WatchedChange['op'] => {
   if (op === 'put' || op === 'del' || op === 'expire') return op;
-  throw senseless(subject, 'an event is of no known kind', false);
+  throw senseless(subject, 'an event has an unknown type', false);
 };
 
 function reasonIn(word: unknown): Pick<ChangePage, 'resetReason'> {
@@ -263,7 +263,7 @@ function protobufPage(answer: ReturnType<typeof decodeAnswer<'KvWatchAnswer'>>, 
 
 function jsonPage(message: BusMessage, subject: string): ChangePage {
   const page = parseObject(message.payload);
-  if (page === undefined || !Array.isArray(page.events)) throw senseless(subject, 'it tells no events', false);
+  if (page === undefined || !Array.isArray(page.events)) throw senseless(subject, 'it has no list of events', false);
   const sequence = page.sequence as WatchedSequence | undefined;
   const changes = page.events.map((event: unknown) => {
     const fields = (typeof event === 'object' && event !== null ? event : {}) as Readonly<Record<string, unknown>>;

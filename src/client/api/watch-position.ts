@@ -75,7 +75,11 @@ export class WatchPosition {
     if (since === undefined || dot < 0) return;
     const marks = since.slice(dot + 1);
     if (marks === '' || marks.replace(markPattern, '') !== '') {
-      throw new RingraftError('BAD_REQUEST', '"since" is no token of a watch', { fields: { option: 'since' } });
+      throw new RingraftError(
+        'BAD_REQUEST',
+        'invalid resume token in "since"; pass a token from an earlier watch, unchanged',
+        { fields: { option: 'since' } },
+      );
     }
     this.token = dot === 0 ? undefined : since.slice(0, dot);
     for (const [, key = '', version = ''] of marks.matchAll(markPattern)) {

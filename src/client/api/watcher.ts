@@ -78,7 +78,13 @@ export class Watcher {
     const apiCall = new DescribeCall(await this.prefix(), bucket, key);
     const control = new AbortController();
     const giveUp = (): void => control.abort(signal.reason);
-    const late = (): void => control.abort(new RingraftError('TIMEOUT', `no node has described bucket ${bucket}`));
+    const late = (): void =>
+      control.abort(
+        new RingraftError(
+          'TIMEOUT',
+          `timed out waiting for the settings of bucket ${bucket}; check that the nodes are running`,
+        ),
+      );
     const timer = this.parts.clock.after(describeTimeoutMs, late);
     signal.addEventListener('abort', giveUp);
     try {

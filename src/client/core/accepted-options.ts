@@ -46,7 +46,7 @@ export const noOptions: ReadOptions & WriteOptions = Object.freeze({});
 
 const { number, text, object, anything, unused } = optionKinds;
 
-const meansNothing = (to: string): OptionKind => refused(`means nothing to ${to}`);
+const notApplicableTo = (target: string): OptionKind => refused(`does not apply to ${target}`);
 
 /** Writes are always linearizable, so they ignore the read options. */
 const writeKinds: Kinds = { ...writing, ...kindsOfAll(Object.keys(reading), unused) };
@@ -63,18 +63,18 @@ const notLeaderless: Kinds = {
 };
 
 /** Reads ignore `requestId`, because they are safe to repeat anyway. */
-const notOfReads = (to: string): Kinds => ({
-  ...kindsOfAll([...Object.keys(conditions), 'ttlMs'], meansNothing(to)),
+const notOfReads = (refusal: OptionKind): Kinds => ({
+  ...kindsOfAll([...Object.keys(conditions), 'ttlMs'], refusal),
   requestId: unused,
 });
 
-const readKinds: Kinds = { ...reading, ...timed, ...notOfReads('a read') };
+const readKinds: Kinds = { ...reading, ...timed, ...notOfReads(refused('means nothing to a read')) };
 
 const scanKinds: Kinds = {
   ...scanning,
-  readQuorum: meansNothing('a scan'),
-  maxStalenessMs: meansNothing('a scan'),
-  ...notOfReads('a scan'),
+  readQuorum: notApplicableTo('a scan'),
+  maxStalenessMs: notApplicableTo('a scan'),
+  ...notOfReads(notApplicableTo('a scan')),
 };
 
 /** The options that an operation accepts, by kind of bucket. */
@@ -128,9 +128,9 @@ const modifyOptions: TakenOptions = { ...takenWrites(keeping), leaderless: taken
 /** A lease has no value, so most options do not apply to it. */
 const takenByLeases = (more: Kinds): TakenOptions => {
   const known = knownOptions({
-    ...kindsOfAll(Object.keys(conditions), meansNothing('a lease')),
+    ...kindsOfAll(Object.keys(conditions), notApplicableTo('a lease')),
     ...kindsOfAll(Object.keys(reading), unused),
-    ...{ ttlMs: meansNothing('a lease that there is'), requestId: unused, ...timed },
+    ...{ ttlMs: notApplicableTo('an existing lease'), requestId: unused, ...timed },
     ...more,
   });
   return { withLeader: known, leaderless: known, either: known };
@@ -138,12 +138,13 @@ const takenByLeases = (more: Kinds): TakenOptions => {
 const grantOptions = takenByLeases({ ttlMs: writing.ttlMs, requestId: writing.requestId });
 const leaseOptions = takenByLeases({ ifRevision: conditions.ifRevision });
 
-const ttlOfDeletion: Kinds = { ttlMs: meansNothing('a deletion') };
+const ttlOfDeletion: Kinds = { ttlMs: refused('means nothing to a deletion') };
 export const deleteOptions: TakenOptions = {
   ...takenWrites({ ...ttlOfDeletion, ...purging }),
   leaderless: takenWrites({ ...ttlOfDeletion, purge: withoutVersions }).leaderless,
 };
 
+/** The wording of these refusals is protocol: clients compare a node's message with it, in `optionRefusedIn`. */
 const kindsByBucket = [putOptions, deleteOptions, versionOptions].flatMap(({ withLeader, leaderless: merging }) => [
   withLeader.kinds,
   merging.kinds,
@@ -172,7 +173,7 @@ export function optionsOf(description: OperationDescription): TakenOptions {
 }
 
 export const scanOptions = knownOptions(scanKinds);
-const notOfReplicas: OptionKind = refused('means nothing to a scan of given replicas, which is at level one');
+const notOfReplicas: OptionKind = notApplicableTo('a scan of specific replicas, which always has consistency one');
 export const replicaScanOptions = knownOptions({
   ...scanKinds,
   ...{ consistency: notOfReplicas, available: notOfReplicas, snapshot: notOfReplicas },
@@ -184,11 +185,11 @@ export const togetherOptions = knownOptions({
 });
 export const transactionOptions = knownOptions({ requestId: text, ...timed });
 
-const notOfFinds: OptionKind = refused('is for scans: an index is asked by conditions');
+const notOfFinds: OptionKind = refused('applies only to scans; query an index with conditions instead');
 export const findOptions = knownOptions({
   ...scanKinds,
   ...{ filter: notOfFinds, gte: notOfFinds, lt: notOfFinds, withExpiry: notOfFinds, withOver: notOfFinds },
-  snapshot: refused('is for scans: a snapshot has no indexes'),
+  snapshot: refused('applies only to scans, not to index queries'),
   ...finding,
 });
 
@@ -202,10 +203,10 @@ export function wrongConnectOption(options: object): RingraftError | undefined {
   const wrong = wrongOption(options, isShared ? sharedConnectOptions : connectOptions);
   if (wrong !== undefined) return wrong;
   const { cluster } = options as { readonly cluster?: string };
-  if (cluster === undefined) return new RingraftError('BAD_REQUEST', 'the option cluster is missing');
+  if (cluster === undefined) return new RingraftError('BAD_REQUEST', 'the option cluster is required');
   // The name is part of subjects, and NATS closes a connection that sends one with white space.
   if (!/\s/.test(cluster)) return undefined;
-  return new RingraftError('BAD_REQUEST', 'the option cluster must have no white space', {
+  return new RingraftError('BAD_REQUEST', 'the option cluster must not contain whitespace', {
     fields: { option: 'cluster' },
   });
 }
@@ -220,7 +221,7 @@ export function checkedTimeoutMs(timeoutMs: number): number {
 
 /** Throws BAD_REQUEST unless `list` is an array. Otherwise the characters of a string would be taken for keys. */
 export function checkList(list: readonly unknown[], what = 'keys'): void {
-  if (!Array.isArray(list)) throw new RingraftError('BAD_REQUEST', `${what} are a list, not ${described(list)}`);
+  if (!Array.isArray(list)) throw new RingraftError('BAD_REQUEST', `${what} must be an array, not ${described(list)}`);
 }
 
 /** Throws BAD_REQUEST for a mistake that affects all keys. A single invalid key only fails its own operation. */
@@ -236,7 +237,7 @@ export function checkedMany<Options extends object>(
 /** Refuses a third element, such as conditions, which would otherwise be silently ignored. */
 export function checkedPair<Pair extends readonly [unknown, unknown]>(pair: Pair): Pair {
   if (Array.isArray(pair) && (pair as readonly unknown[])[2] === undefined) return pair;
-  throw new RingraftError('BAD_REQUEST', 'a pair is a list of a key and its value, nothing else');
+  throw new RingraftError('BAD_REQUEST', 'each pair must be an array of exactly two elements: [key, value]');
 }
 
 const takenFields = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
@@ -251,7 +252,7 @@ function inBatchOf(description: OperationDescription): KnownOptions {
   const { kinds } = optionsOf(description).either;
   const misplaced = [...kinds.keys()].filter((name) => kinds.get(name)?.isUnused !== true);
   const fields = {
-    ...kindsOfAll(misplaced, refused('belongs into the options of the operation')),
+    ...kindsOfAll(misplaced, refused('must be in the options of the operation')),
     ...(access === 'read' ? unusedInReads : {}),
     ...(takes === undefined ? {} : { [takenFields[takes]]: takes === 'amount' ? orNull(number) : anything }),
     op: anything,
@@ -268,7 +269,7 @@ const batchOperations: ReadonlyMap<string, KnownOptions> = new Map(
 /** Validates the fields of a batch operation, but not its options. Returns the error, if any. */
 export function wrongField(operation: BatchOperation): RingraftError | undefined {
   if (!isRecord(operation as unknown)) {
-    return new RingraftError('BAD_REQUEST', 'an operation of a batch is an object');
+    return new RingraftError('BAD_REQUEST', 'each operation of a batch must be an object');
   }
   const known = batchOperations.get(operation.op);
   if (known !== undefined) return wrongOption(operation, known);

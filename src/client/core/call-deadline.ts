@@ -9,7 +9,7 @@ const usedUpShare = 0.75;
 /** Throws BAD_REQUEST unless there is time for a request. */
 export function checkTimeout(timeoutMs: number): void {
   if (timeoutMs > 0) return;
-  throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${timeoutMs}`);
+  throw new RingraftError('BAD_REQUEST', `the timeout must be a positive number of milliseconds, not ${timeoutMs}`);
 }
 
 export class CallDeadline {

@@ -51,7 +51,7 @@ function valuesOf(change: Change): readonly Buffer[] {
 
 function partOf(change: Change): EditPart {
   if (!isRecord(change as unknown)) {
-    throw new RingraftError('BAD_REQUEST', `a change is an object, not ${described(change)}`);
+    throw new RingraftError('BAD_REQUEST', `each change must be an object, not ${described(change)}`);
   }
   const known = changeKinds.get(change.op);
   if (known === undefined) {
@@ -62,7 +62,7 @@ function partOf(change: Change): EditPart {
   const field = change.field === undefined ? emptyBytes : toBytes(change.field, 'field');
   // On the wire, an empty field means the field from the edit's options.
   if (change.field !== undefined && field.length === 0) {
-    throw new RingraftError('BAD_REQUEST', 'the name of a field has at least one byte');
+    throw new RingraftError('BAD_REQUEST', 'the field name must not be empty');
   }
   const ttlMs = checkedTtlMs('ttlMs' in change ? change.ttlMs : undefined);
   return { kind: known.kind, field, values: valuesOf(change), ttlMs };

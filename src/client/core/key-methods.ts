@@ -49,7 +49,7 @@ function withTtl(
 ): WriteOptions {
   const asked = checkedOptions(options, taken.either);
   if (asked.ttlMs !== undefined && asked.ttlMs !== ttlMs) {
-    throw new RingraftError('BAD_REQUEST', `${name} takes ttlMs before its options, not in them`);
+    throw new RingraftError('BAD_REQUEST', `ttlMs must be passed to ${name} as an argument, not as an option`);
   }
   return ttlMs === undefined ? asked : { ...asked, ttlMs };
 }

@@ -96,7 +96,7 @@ function refuseRepeatedKeys(pairs: readonly (readonly [key: Key, value: Key])[])
   for (const pair of pairs.filter((each) => Array.isArray(each) && each.every(isBytes) && each.length === 2)) {
     const [key, value] = [toBytes(pair[0], 'key'), toBytes(pair[1], 'value')];
     if (values.get(mapKey(key))?.equals(value) === false) {
-      const message = `the key ${JSON.stringify(key.toString())} has two values, and a request id allows one write of each key`;
+      const message = `the key ${JSON.stringify(key.toString())} is given twice with different values; with a request id, each key can be written only once`;
       throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'requestId' } });
     }
     values.set(mapKey(key), value);

@@ -22,50 +22,52 @@ const badRequest = (message: string): RingraftError => new RingraftError('BAD_RE
 
 /** The error for a leaderless-only operation on a bucket with leaders. */
 export const onlyLeaderless = ({ name }: Method<unknown>, bucket: MapBucket): RingraftError =>
-  badRequest(`${name} is for leaderless buckets, and bucket ${bucket.name} has leaders`);
+  badRequest(`${name} requires a leaderless bucket, but bucket ${bucket.name} is not leaderless`);
 
 function checkKind(
   { name, isRead, isOfLease, merges }: Method<unknown>,
   { name: bucket, merging }: MapBucket,
   field: Buffer,
 ): void {
-  if (isOfLease) throw badRequest(`${name} is not for bucket ${bucket}, which is leaderless: leases need a leader`);
+  if (isOfLease) throw badRequest(`cannot use ${name} in bucket ${bucket}: leaderless buckets do not support leases`);
   const kind = merging?.kind ?? 'siblings';
   if (kind !== 'map' && field.length > 0) {
-    throw badRequest(`bucket ${bucket} is leaderless and merges as ${kind}: only maps have a field`);
+    throw badRequest(`a field requires the merge type map, but bucket ${bucket} has the merge type ${kind}`);
   }
   // The changes of an edit name their own fields.
   if (merges === undefined || (kind === 'map' && merges.includes(kind))) return;
   const isMap = kind === 'map';
   if (merges.some((each) => (isMap ? kindsOfFields.includes(each) : each === kind))) {
     if (isMap && field.length === 0) {
-      throw badRequest(`bucket ${bucket} is leaderless and merges as map: ${name} needs the field that is meant`);
+      throw badRequest(`${name} requires a field, because bucket ${bucket} has the merge type map`);
     }
     return;
   }
   const instead = isMap ? 'put with a field' : isRead ? 'get' : writesFor(kind);
-  throw badRequest(`${name} is not for bucket ${bucket}, which is leaderless and merges as ${kind}: use ${instead}`);
+  throw badRequest(
+    `cannot use ${name} in leaderless bucket ${bucket}, which has the merge type ${kind}; use ${instead}`,
+  );
 }
 
 export const notOrdered = ({ name }: MapBucket, level: Consistency): RingraftError =>
-  badRequest(`bucket ${name} is leaderless: nothing there is read at level ${level}`);
+  badRequest(`leaderless bucket ${name} does not support consistency ${level}; use quorum or one`);
 
 function checkedQuorum(name: string, quorum: number | undefined, replication: number): number {
   if (quorum === undefined) return 0;
   if (Number.isSafeInteger(quorum) && quorum >= 1 && quorum <= replication) return quorum;
-  throw badRequest(`${name} is a number of nodes from 1 to ${replication}, the copies of a key, not ${quorum}`);
+  throw badRequest(`${name} must be an integer from 1 to ${replication} (the replication factor), not ${quorum}`);
 }
 
 function readQuorumOf({ consistency, readQuorum }: ReadOptions, replication: number): number {
   const quorum = checkedQuorum('readQuorum', readQuorum, replication);
   if (consistency !== 'one') return quorum;
-  if (quorum > 1) throw badRequest(`level one asks one node, not ${quorum}`);
+  if (quorum > 1) throw badRequest(`consistency one cannot be combined with a read quorum of ${quorum}`);
   return 1;
 }
 
 function contextIn(text: string): Buffer {
   if (/^[\w-]*$/.test(text)) return Buffer.from(text, 'base64url');
-  throw badRequest('a context is a text that an answer had, unchanged');
+  throw badRequest('invalid causal context; pass the context from an earlier response, unchanged');
 }
 
 /** Throws BAD_REQUEST. Requires that the types of `options` have been validated. */

@@ -60,7 +60,7 @@ export class NumberedTable<Item> {
   private grow(): void {
     const { items, numbers } = this;
     const slots = items.length * 2;
-    assert(slots <= maxSlots, 'there are fewer items than numbers');
+    assert(slots <= maxSlots, 'the table must not exceed its maximum number of slots');
     this.items = new Array(slots).fill(undefined);
     this.numbers = new Uint32Array(slots);
     for (let at = 0; at < items.length; at++) {

@@ -45,12 +45,12 @@ export function toBytes(given: Key, what: string): Buffer {
     return bytes;
   }
   if (ArrayBuffer.isView(given)) return asBuffer(given);
-  throw new RingraftError('BAD_REQUEST', `a ${what} is text or bytes, not ${described(given)}`);
+  throw new RingraftError('BAD_REQUEST', `the ${what} must be a string or bytes, not ${described(given)}`);
 }
 
 export function keyBytes(key: Key): Buffer {
   const bytes = toBytes(key, 'key');
-  if (bytes.length === 0) throw new RingraftError('BAD_REQUEST', 'a key has at least one byte');
+  if (bytes.length === 0) throw new RingraftError('BAD_REQUEST', 'the key must not be empty');
   return bytes;
 }
 
@@ -141,8 +141,7 @@ export const takeOverOperation = (bucketId: BucketId, { key, value }: TakenKey):
   writeOperation(OperationKind.TakeOver, bucketId, key, value, {});
 
 function leaseIn({ lease, leaseRevision }: WriteOptions): Buffer {
-  if (lease === undefined)
-    throw new RingraftError('BAD_REQUEST', 'leaseRevision needs the name of the lease beside it');
+  if (lease === undefined) throw new RingraftError('BAD_REQUEST', 'the option leaseRevision requires the option lease');
   const revision = leaseRevision === undefined ? 0 : checkedRevision(leaseRevision, 1);
   return encodeLease({ name: toBytes(lease, 'lease'), revision });
 }
@@ -150,7 +149,7 @@ function leaseIn({ lease, leaseRevision }: WriteOptions): Buffer {
 /** A request id acts as a session of its own: the client id and the sequence are derived from its hash. */
 export function identityOf(requestId: string): Pick<Operation, 'clientId' | 'sequence'> {
   if (requestId.length === 0 || requestId.length > maxRequestIdLength) {
-    throw new RingraftError('BAD_REQUEST', `a request id has 1 to ${maxRequestIdLength} characters`);
+    throw new RingraftError('BAD_REQUEST', `the request id must have 1 to ${maxRequestIdLength} characters`);
   }
   const digest = createHash('sha256').update(requestId).digest();
   return { clientId: digest.subarray(0, 8), sequence: 1 + (digest.readUIntBE(8, 6) % (2 ** 48 - 2)) };
@@ -159,7 +158,7 @@ export function identityOf(requestId: string): Pick<Operation, 'clientId' | 'seq
 /** The wire form of an increment's amount. Throws BAD_REQUEST unless it is a safe integer. */
 export function amountOf(by: number): string {
   if (Number.isSafeInteger(by)) return String(by);
-  throw new RingraftError('BAD_REQUEST', `an amount is a whole number within 2^53, not ${described(by)}`);
+  throw new RingraftError('BAD_REQUEST', `the amount must be an integer between -2^53 and 2^53, not ${described(by)}`);
 }
 
 function setCondition(operation: Operation, options: WriteOptions): void {
@@ -179,13 +178,13 @@ function setCondition(operation: Operation, options: WriteOptions): void {
 
 export function checkedRevision(revision: number, min: number): number {
   if (Number.isSafeInteger(revision) && revision >= min) return revision;
-  throw new RingraftError('BAD_REQUEST', `a revision is a whole number from ${min}, not ${revision}`);
+  throw new RingraftError('BAD_REQUEST', `the revision must be an integer of at least ${min}, not ${revision}`);
 }
 
 export function checkedTtlMs(ttlMs: number | undefined): number {
   if (ttlMs === undefined) return 0;
   if (!Number.isSafeInteger(ttlMs) || ttlMs < 1) {
-    throw new RingraftError('BAD_REQUEST', `a time to live is a whole number of milliseconds from 1, not ${ttlMs}`);
+    throw new RingraftError('BAD_REQUEST', `the TTL must be a positive integer (milliseconds), not ${ttlMs}`);
   }
   return ttlMs;
 }
@@ -193,7 +192,7 @@ export function checkedTtlMs(ttlMs: number | undefined): number {
 /** `OldValues.prepare` later lowers the limit to what fits into a message. */
 function checkedOldValueBytes(bytes = Number.MAX_SAFE_INTEGER): number {
   if (Number.isSafeInteger(bytes) && bytes > 0) return bytes;
-  throw new RingraftError('BAD_REQUEST', `maxOldValueBytes is a whole number from 1, not ${bytes}`);
+  throw new RingraftError('BAD_REQUEST', `maxOldValueBytes must be a positive integer, not ${bytes}`);
 }
 
 /** Throws TOO_LARGE, naming the limit, when no message can carry the operation. */
@@ -205,21 +204,21 @@ export function checkSize(operation: Operation, maxPayloadBytes: number, isLeade
   const needed = Math.max(bytesInMessage(operation), payloadForValue(value.length, isLeaderless));
   const isBeyondLimit = operation.kind === OperationKind.Put && value.length > maxLargeValueBytes;
   const remedy = isBeyondLimit
-    ? `, and a value has at most ${maxLargeValueBytes} bytes with any max_payload`
+    ? `, and no max_payload allows a value of more than ${maxLargeValueBytes} bytes`
     : `: the request ${needsPayloadWords(needed)}`;
-  const message = `key and values have ${size} bytes together; a message of this NATS server carries at most ${most}${remedy}`;
+  const message = `the key and values total ${size} bytes, but the limit with this NATS server is ${most}${remedy}`;
   throw new RingraftError('TOO_LARGE', message, { fields: { limitBytes: most, bytes: size } });
 }
 
 /** Throws BAD_REQUEST if `readQuorum` or `maxStalenessMs` is not a positive integer, at any level. */
 export function checkReadNumbers({ readQuorum, maxStalenessMs }: ReadOptions): void {
   if (readQuorum !== undefined && (!Number.isSafeInteger(readQuorum) || readQuorum < 1)) {
-    throw new RingraftError('BAD_REQUEST', `a read quorum is a number of replicas from 1, not ${readQuorum}`);
+    throw new RingraftError('BAD_REQUEST', `the read quorum must be a positive integer, not ${readQuorum}`);
   }
   if (maxStalenessMs !== undefined && (!Number.isSafeInteger(maxStalenessMs) || maxStalenessMs < 1)) {
     throw new RingraftError(
       'BAD_REQUEST',
-      `a staleness is a whole number of milliseconds from 1, not ${maxStalenessMs}`,
+      `the maximum staleness must be a positive integer (milliseconds), not ${maxStalenessMs}`,
     );
   }
 }

@@ -63,7 +63,7 @@ export function resumedAfter<Options extends ScanOptions>(options: Options, afte
 export function scanLimit({ limit }: ScanOptions): number {
   if (limit === undefined) return Number.POSITIVE_INFINITY;
   if (!Number.isInteger(limit) || limit < 0) {
-    throw new RingraftError('BAD_REQUEST', `a limit is a whole number of items, not ${limit}`);
+    throw new RingraftError('BAD_REQUEST', `the limit must be a non-negative integer, not ${limit}`);
   }
   return limit;
 }

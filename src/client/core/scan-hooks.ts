@@ -38,4 +38,4 @@ export type ScanHooks = {
 };
 
 export const outOfTime = (): RingraftError =>
-  new RingraftError('TIMEOUT', 'the time-out of the request passed before all keys were read');
+  new RingraftError('TIMEOUT', 'the request timed out before all keys were read; raise the timeout or read fewer keys');

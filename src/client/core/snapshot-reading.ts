@@ -18,7 +18,7 @@ type LevelOptions = {
 export function checkSnapshotLevel({ consistency, available }: LevelOptions): void {
   if (consistency !== 'one' && available !== true) return;
   const other = consistency === 'one' ? 'consistency one' : 'available';
-  const message = `snapshot and ${other} exclude each other: a snapshot needs the leaders of all shards`;
+  const message = `snapshot cannot be combined with ${other}: a snapshot requires the leaders of all shards`;
   throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'snapshot' } });
 }
 

@@ -81,7 +81,8 @@ const lockName = optionKind<string>(
 /** Puts all keys of a lock into one shard: by the `{tag}` in its name, or else with the whole name as the tag. */
 export function taggedName(name: string): string {
   checkArgument('the name', name, lockName);
-  if (name === '') throw new RingraftError('BAD_REQUEST', 'the name is empty');
+  if (name === '')
+    throw new RingraftError('BAD_REQUEST', 'the name of a lock, semaphore or election must not be empty');
   return /\{[^}]+\}/.test(name) ? name : `{${name}}`;
 }
 
@@ -160,7 +161,7 @@ export async function lock(parts: LockParts, name: string, options: HoldOptions)
 /** Acquires one of `limit` permits. All clients must give the same limit. */
 export async function semaphore(parts: LockParts, name: string, limit: number, options: HoldOptions): Promise<Held> {
   if (!Number.isSafeInteger(limit) || limit < 1) {
-    throw new RingraftError('BAD_REQUEST', `a semaphore has a whole number of places from 1, not ${limit}`);
+    throw new RingraftError('BAD_REQUEST', `the limit of a semaphore must be a positive integer, not ${limit}`);
   }
   const { lease, fencing } = await hold(parts, 'semaphore', name, limit, options);
   return new Held(name, fencing, lease);

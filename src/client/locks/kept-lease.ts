@@ -221,7 +221,7 @@ export class KeptLease {
   private lose(cause?: unknown): void {
     this.stop();
     const why = cause === undefined ? 'it could not be renewed in time' : messageOf(cause);
-    this.control.abort(new RingraftError('LEASE_OVER', `lease ${this.name} may be over: ${why}`, { cause }));
+    this.control.abort(new RingraftError('LEASE_OVER', `lease ${this.name} may have ended: ${why}`, { cause }));
   }
 
   /** Stops the background work permanently. A renewal in flight does not restart the timers. */

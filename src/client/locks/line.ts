@@ -76,7 +76,8 @@ function contenderInIndex(line: Line, item: ScanItem): Contender {
   return { ...contenderAtPlace(line, item), id: entry.slice(numberDigits + 1), rank };
 }
 
-const placeLost = (): RingraftError => new RingraftError('LEASE_OVER', 'the place in line was lost');
+const placeLost = (): RingraftError =>
+  new RingraftError('LEASE_OVER', 'the client lost its position in the queue for the lock; acquire the lock again');
 
 export class Place {
   private ticket = 0;

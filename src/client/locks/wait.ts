@@ -52,7 +52,7 @@ export class Wait {
 
   private readonly giveUp = (): void => {
     const cause = this.callerSignal?.reason;
-    this.control.abort(new RingraftError('CLOSED', 'the caller gave up: the signal was aborted', { cause }));
+    this.control.abort(new RingraftError('CLOSED', 'the call was cancelled by its abort signal', { cause }));
   };
 
   /** Ends the wait with this error. */
@@ -83,7 +83,10 @@ export class Wait {
     const cause = this.failure;
     const error =
       cause === undefined
-        ? new RingraftError('TIMEOUT', `others hold ${this.name}, and did not let go of it within ${this.waitMs} ms`)
+        ? new RingraftError(
+            'TIMEOUT',
+            `${this.name} is held by another client, and was not released within ${this.waitMs} ms`,
+          )
         : new RingraftError('TIMEOUT', `${this.name} was not acquired within ${this.waitMs} ms: ${messageOf(cause)}`, {
             cause,
           });

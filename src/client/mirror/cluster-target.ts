@@ -148,7 +148,10 @@ export class ClusterTarget implements MirrorTarget {
     if (!succeeded) return undefined;
     const written = results[0]?.revision;
     if (written !== undefined) return written;
-    throw new RingraftError('BAD_REQUEST', `bucket ${bucket.name} and its mirror's progress do not share a shard`);
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `internal error: bucket ${bucket.name} and its mirror's progress record are in different shards`,
+    );
   }
 
   /** Like `write`, for an ordered bucket. See `OrderedCalls.copy`. */

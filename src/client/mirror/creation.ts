@@ -53,8 +53,11 @@ function checkNoSecret(from: string): void {
     return password !== undefined || token !== undefined || user !== undefined;
   });
   if (!hasSecret) return;
-  const instead = 'name the cluster under "remotes" in the configuration of the nodes, and give that name';
-  throw new RingraftError('BAD_REQUEST', `--from has a password, which everybody could read: ${instead}`);
+  const instead = 'Add the cluster to "remotes" in the configuration of the nodes, and pass its name instead.';
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `--from must not contain credentials, because other clients could read them. ${instead}`,
+  );
 }
 
 /** The nodes try such an address over TCP, for ever if its port is one for WebSockets. */
@@ -138,8 +141,10 @@ async function checkOtherSiteIsGone(
   if (partner.cluster === source.cluster && former.bucket === mirror.bucket) return;
   // The former partner has since joined another site.
   if (thirdSiteOf(own, former, partner) !== undefined) return;
-  const joined = `bucket ${name} is joined with ${former.bucket} of ${former.from}`;
-  throw refusal(`${joined}, and a leaderless bucket has no third site; end that first: kvctl mirror promote ${name}`);
+  const joined = `bucket ${name} already replicates with ${former.bucket} of ${former.from}`;
+  throw refusal(
+    `${joined}, and a leaderless bucket can have only two sites; end that replication first: kvctl mirror promote ${name}`,
+  );
 }
 
 async function checkSource(
@@ -173,7 +178,9 @@ function isToBeOrdered(
   const what = `the mirror of the ordered bucket ${mirror.bucket} of ${mirror.from}`;
   if (merge !== undefined || known?.merging !== undefined) throw bad(`${what} cannot be leaderless`);
   if (supports(level, 'orderedBuckets')) return true;
-  throw bad(`${what} needs feature level ${levelFor('orderedBuckets')}, and this cluster has ${level}`);
+  throw bad(
+    `${what} requires feature level ${levelFor('orderedBuckets')}, but this cluster has level ${level}; upgrade all its nodes`,
+  );
 }
 
 /**
@@ -192,7 +199,7 @@ export async function createMirror(
   const known = buckets.find((bucket) => bucket.name === name);
   const source = await checkSource(parts, wish, known);
   if (source && isLeaderlessSource(source) && known === undefined && merge === undefined) {
-    const why = 'a bucket with leaders cannot follow it; say with --merge how it merges there';
+    const why = 'its mirror must be leaderless too; pass its merge type with --merge';
     throw new RingraftError('BAD_REQUEST', `bucket ${mirror.bucket} of ${mirror.from} is leaderless: ${why}`);
   }
   const ordered = isToBeOrdered(wish, source, known, levelOf(await fetchMap(client, timeoutMs)));
@@ -213,7 +220,7 @@ export async function createMirror(
     if (link) await client.put(mirrorsBucket, linkKeyOf(made.bucket), JSON.stringify(link));
     if (made.bucket.merging !== undefined) await noteJoined(client, made.bucket, mirror);
   } catch (error) {
-    throw afterEffect(error, `bucket ${name} follows ${mirror.from}`);
+    throw afterEffect(error, `bucket ${name} now mirrors ${mirror.from}`);
   }
   return made;
 }

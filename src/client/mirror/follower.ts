@@ -329,7 +329,8 @@ export class Follower {
   private async noteCaughtUp(asOfMs: number, isNoted: boolean): Promise<void> {
     // Read the progress, because an idle follower seldom writes and would not notice a request to resync.
     const { revision } = await this.parts.target.progressOf(0);
-    if (revision !== this.revisions[0]) throw new Superseded('the progress of the first shard was changed');
+    if (revision !== this.revisions[0])
+      throw new Superseded("another process has changed the mirror's progress record");
     this.wholeMs = asOfMs;
     if (!isNoted && asOfMs - this.notedMs < idleCheckpointMs) return;
     this.notedMs = asOfMs;
@@ -398,7 +399,7 @@ export class Follower {
    */
   private async findOwn(shard: number, writer: string): Promise<void> {
     const { progress, revision } = await this.parts.target.progressOf(shard);
-    if (progress?.writer !== writer) throw new Superseded(`another follower has written to shard ${shard}`);
+    if (progress?.writer !== writer) throw new Superseded(`another node has taken over shard ${shard} of the mirror`);
     this.revisions[shard] = revision;
   }
 }

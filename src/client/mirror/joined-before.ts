@@ -33,8 +33,8 @@ export async function checkJoin(
     const otherId = Number(key.toString().slice(prefix.length));
     const isElsewhere = value.toString() !== mirror.from && live.some((bucket) => bucket.id === otherId);
     if (otherId === id || isElsewhere) continue;
-    const why = `another bucket here was joined with ${mirror.bucket} before: ${name} would take what was written to that one for deleted, on both sites`;
-    const instead = `export what only ${name} has, remove it, and run: kvctl mirror create ${name} --from ${mirror.from} --merge ${merging.kind}`;
-    throw new RingraftError('CONFLICT', `${why}. Instead ${instead}`, { happened: 'no' });
+    const why = `another bucket of this cluster has replicated with ${mirror.bucket} before, so mirroring it into ${name} would delete that bucket's writes on both sites`;
+    const instead = `export the keys that only ${name} has, remove ${name}, and run: kvctl mirror create ${name} --from ${mirror.from} --merge ${merging.kind}`;
+    throw new RingraftError('CONFLICT', `${why}. Instead, ${instead}`, { happened: 'no' });
   }
 }

@@ -195,7 +195,7 @@ export class MirrorKeeper {
 
   private async follow(bucket: MirroredBucket, settled: Settled, signal: AbortSignal): Promise<void> {
     const { clock, logger } = this.parts;
-    logger.info({ bucket: bucket.name, from: bucket.mirror.from }, 'following a bucket of another cluster');
+    logger.info({ bucket: bucket.name, from: bucket.mirror.from }, 'mirroring a bucket of another cluster');
     const reporter = new StatusReporter({ ...this.parts, clock: this.parts.clusterClock }, bucket);
     this.statuses.add(reporter);
     while (!signal.aborted) {
@@ -216,7 +216,10 @@ export class MirrorKeeper {
     const problem = isDiverged ? divergedWords(bucket) : messageOf(error);
     if (problem !== reporter.summary.problem) {
       const fields = { bucket: bucket.name, from: bucket.mirror.from, error: problem };
-      this.parts.logger.warn(fields, 'could not follow a bucket of another cluster');
+      this.parts.logger.warn(
+        fields,
+        'a mirror cannot replicate from its source, and falls behind until the error is resolved',
+      );
     }
     return isDiverged ? reporter.fail(problem, true) : reporter.fail(problem);
   }
@@ -304,7 +307,7 @@ export class MirrorKeeper {
       onTooLarge: (key) =>
         logger.warn(
           { bucket: name, key: key.toString() },
-          'a key from another site exceeds the message size limit: write the key again',
+          'a key from the other site exceeds the message size limit and was not replicated: write the key again',
         ),
     });
     await follower.run(signal);
@@ -317,7 +320,7 @@ export class MirrorKeeper {
     { remote, monitor, reporter }: Connection,
   ): RemoteBucket {
     const onSilence = (silentMs: number): void =>
-      void reporter.fail(`${from} has not answered for ${formatDuration(silentMs)}`);
+      void reporter.fail(`${from} has not responded for ${formatDuration(silentMs)}`);
     return new RemoteBucket({
       clock: this.parts.clusterClock,
       changes: remote.read(watched, since),

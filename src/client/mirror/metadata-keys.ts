@@ -30,6 +30,6 @@ export async function fetchMirrorStatus(
 
 /** The message for a divergence: its cause, and the two ways to resolve it. */
 export const divergedWords = ({ name, mirror }: MirroredBucket): string =>
-  `bucket ${mirror.bucket} of ${mirror.from} has diverged: it has another history than the one that was followed, as after a rollback or in a new cluster. ` +
-  `The mirror has stopped and keeps its data. "kvctl mirror promote ${name} --force" makes these data a bucket of their own; ` +
-  `"kvctl mirror resync ${name}" replaces them with what the source has now`;
+  `bucket ${mirror.bucket} of ${mirror.from} has diverged: its history differs from what was mirrored, for example after a rollback or in a new cluster. ` +
+  `The mirror has stopped and keeps its data. "kvctl mirror promote ${name} --force" turns it into an independent bucket; ` +
+  `"kvctl mirror resync ${name}" replaces its data with the source's current data`;

@@ -264,7 +264,7 @@ export class OrderedFollower {
   private async noteCaughtUp(asOfMs: number): Promise<void> {
     // Read the progress, because an idle follower seldom writes and would not notice a request to resync.
     const { revision } = await this.parts.target.progressOf(0);
-    if (revision !== this.revision) throw new Superseded('the progress was changed');
+    if (revision !== this.revision) throw new Superseded("another process has changed the mirror's progress record");
     const { isComparisonDue, comparedUpTo } = this.held.ordered;
     if (!isComparisonDue && comparedUpTo === undefined) this.wholeMs = asOfMs;
     if (asOfMs - this.notedMs < idleCheckpointMs) return;
@@ -305,7 +305,7 @@ export class OrderedFollower {
   /** The progress has another revision than expected. Returns that if an earlier attempt of the same write caused it. */
   private async findOwn(writer: string): Promise<number> {
     const { progress, revision } = await this.parts.target.progressOf(0);
-    if (progress?.writer !== writer) throw new Superseded('another follower has written');
+    if (progress?.writer !== writer) throw new Superseded('another node has taken over the mirror');
     return revision;
   }
 }

@@ -71,7 +71,9 @@ const maxDeletionsPerWrite = 100;
 
 /** Describes how current the mirror is known to be. */
 export const wholeWords = (wholeMs: number, formatTime = (ms: number) => new Date(ms).toISOString()): string =>
-  wholeMs === 0 ? 'it never had all that its source had' : `it has all that its source had at ${formatTime(wholeMs)}`;
+  wholeMs === 0
+    ? 'the mirror never caught up with its source'
+    : `the mirror has all of its source's writes up to ${formatTime(wholeMs)}`;
 
 /**
  * Waits for two confirmations that the mirror is caught up, for as long as it makes progress. Returns its last status.
@@ -101,7 +103,7 @@ async function untilCaughtUp(
     try {
       if (await waitUntil(parts, { unmet: () => '', timeoutMs: leftMs, happened: 'no', onSilence: () => {}, look }))
         break;
-      throw new RingraftError('CLOSED', 'interrupted: the bucket still follows');
+      throw new RingraftError('CLOSED', 'interrupted: the bucket is still a mirror');
     } catch (error) {
       if (!isRingraftError(error, 'TIMEOUT')) throw error;
     }
@@ -140,7 +142,7 @@ async function checkCaughtUp(
   if (isWhole || isForced || isEnded) return { isWhole, wholeMs };
   if (await isDiverged()) throw new RingraftError('CONFLICT', divergedWords(bucket), { happened: 'no' });
   const why = status?.problem === undefined ? '' : ` (${status.problem})`;
-  const message = `${bucket.mirror.from} does not say whether that is all${why}: ${wholeWords(wholeMs, formatTime)}. What came later is lost with --force`;
+  const message = `cannot confirm that the mirror has caught up with ${bucket.mirror.from}${why}: ${wholeWords(wholeMs, formatTime)}. Retry when the source responds, or use --force and lose the unreplicated writes.`;
   throw new RingraftError('UNREACHABLE', message, { happened: 'no' });
 }
 
@@ -151,7 +153,7 @@ export const readProgress = (target: MirrorTarget): Promise<readonly Progress[]>
 
 class IsRenewing extends RingraftError {
   constructor() {
-    super('CONFLICT', 'the mirror is being emptied, to copy its source again: promote it afterwards', {
+    super('CONFLICT', 'the mirror is being emptied for a resync; promote it when the resync has finished', {
       happened: 'no',
     });
   }
@@ -220,13 +222,13 @@ async function takeSequenceOver(target: ClusterTarget, isWhole: boolean): Promis
   }
 }
 
-const smallerFencesWords = 'fencing numbers may be smaller here than they were at the source';
+const smallerFencesWords = 'fencing tokens may be smaller here than they were at the source';
 const supersededWords =
   'some keys may have an older value from the history of the source, without its TTL or lease: the keys of locks were deleted, and other such keys stay until they are deleted';
 const uncomparedWords = 'versions that the source has purged may still be here';
 const unflaggedWords =
   'keys were copied by or from release 0.2, which does not flag leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted';
-const copyingWords = 'a copy of the source was not complete: keys may be missing, or left from before that copy';
+const copyingWords = 'copying the source had not finished: some keys may be missing or outdated';
 const undescribedWords =
   'the TTL, history, quota and indexes of the source are unknown, because it was never reached or a site runs release 0.2: set them with kvctl bucket set and kvctl bucket index';
 
@@ -243,12 +245,12 @@ function supportedRules(source: BucketRules, level: number, refusals: string[]):
   let rules = source;
   const { maxBytes, evict: _evict, ...unbounded } = rules;
   if (maxBytes !== undefined && !supports(level, 'caches')) {
-    refusals.push(`maxBytes needs feature level ${levelFor('caches')}`);
+    refusals.push(`maxBytes requires feature level ${levelFor('caches')}`);
     rules = unbounded;
   }
   const { maxValueBytes = 0, ...unlimited } = rules;
   if (maxValueBytes > maxOrdinaryValueBytes && !supports(level, 'largeValues')) {
-    refusals.push(`a maxValueBytes above ${maxOrdinaryValueBytes} needs feature level ${levelFor('largeValues')}`);
+    refusals.push(`a maxValueBytes above ${maxOrdinaryValueBytes} requires feature level ${levelFor('largeValues')}`);
     rules = unlimited;
   }
   return rules;
@@ -268,9 +270,9 @@ async function prepareRules(
   const refusals = rules === undefined ? [] : [...(await adoptRules(parts.client, bucket, rules, adopted))];
   const taken = rules && supportedRules(rules, level, refusals);
   const { indexes: _indexes, history: _history, ...settings } = taken ?? { indexes: [] };
-  const lacks = refusals.map((refusal) => `a rule of the source cannot be taken over: ${refusal}`);
+  const lacks = refusals.map((refusal) => `cannot apply a setting or index of the source: ${refusal}`);
   if (lacks.length > 0 && !isForced) {
-    throw new RingraftError('CONFLICT', `${lacks.join('; ')}. --force promotes without`, { happened: 'no' });
+    throw new RingraftError('CONFLICT', `${lacks.join('; ')}. Use --force to promote anyway.`, { happened: 'no' });
   }
   const uniqueIndexes = await builtUniqueIndexes(parts, bucket);
   for (const index of isForced ? [] : uniqueIndexes) await checkNoDuplicates(parts, bucket, index);
@@ -323,6 +325,6 @@ export async function promoteMirror(
     return { epoch, ...whole, ...(rules && { rules }), duplicates, warnings: [...ofCopy, ...warnings, ...ofLocks] };
   } catch (error) {
     if (error instanceof IsRenewing) throw error;
-    throw afterEffect(error, `bucket ${bucket.name} has stopped following; run the promotion again`);
+    throw afterEffect(error, `bucket ${bucket.name} has stopped mirroring, so run kvctl mirror promote again`);
   }
 }

@@ -29,7 +29,11 @@ export async function askForResync(target: MirrorTarget): Promise<void> {
     const { progress = noProgress, revision } = await target.progressOf(0);
     const all = await readProgress(target);
     if (all.some(({ isEnded }) => isEnded)) {
-      throw new RingraftError('CONFLICT', 'a promotion has begun: run kvctl mirror promote again', { happened: 'no' });
+      throw new RingraftError(
+        'CONFLICT',
+        'cannot resync a mirror whose promotion has started; run kvctl mirror promote again to finish it',
+        { happened: 'no' },
+      );
     }
     // A split copies the mark of a divergence. The first shard loses it last, so the mirror stays stopped until then.
     await Promise.all(all.flatMap(({ isDiverged }, shard) => (isDiverged && shard > 0 ? unmark(target, shard) : [])));
@@ -44,8 +48,9 @@ export async function askForResync(target: MirrorTarget): Promise<void> {
 /** Throws BAD_REQUEST for a leaderless bucket. */
 export function checkResync({ name, merging }: MirroredBucket): void {
   if (merging === undefined) return;
-  const why = 'it merges what the other site has, deletes nothing for it, and never stops at a divergence';
-  throw new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless and has no resync: ${why}`);
+  const why =
+    'it merges with the other site and cannot diverge. To refill it, remove the bucket and create the mirror again.';
+  throw new RingraftError('BAD_REQUEST', `cannot resync leaderless bucket ${name}: ${why}`);
 }
 
 /** Resolves before the copy is complete. */

@@ -165,11 +165,18 @@ export class RuleKeeper {
       const refusals = await adoptRules(client, bucket, rules, adopted);
       adoption.isRunning = false;
       // The promotion tries them again and reports those that fail.
-      for (const error of refusals) logger.warn({ bucket: bucket.name, error }, 'a mirror lacks a rule of its source');
+      for (const error of refusals)
+        logger.warn(
+          { bucket: bucket.name, error },
+          'a mirror cannot apply an index or the history setting of its source; promotion will try again',
+        );
     } catch (error) {
       // The source's next report of its rules starts another attempt.
       this.adoption = undefined;
-      logger.warn({ bucket: bucket.name, error: messageOf(error) }, 'a mirror could not adopt the rules of its source');
+      logger.warn(
+        { bucket: bucket.name, error: messageOf(error) },
+        'a mirror could not apply the indexes and history setting of its source, and will retry',
+      );
     }
   }
 }

@@ -93,8 +93,8 @@ export class SiteFollower {
     if (merge === this.parts.merge) return;
     const message =
       merge === undefined
-        ? 'the other cluster does not know buckets that two sites write: update it'
-        : `the bucket merges as ${merge} there, and as ${this.parts.merge} here`;
+        ? 'the other cluster does not support active-active replication; upgrade it'
+        : `the bucket has the merge type ${merge} at the other site, but ${this.parts.merge} here; both must be the same`;
     throw new RingraftError('BAD_REQUEST', message);
   }
 
@@ -108,7 +108,7 @@ export class SiteFollower {
     });
     while (left.length > 0 && !signal.aborted) {
       if (clock.nowMs() > latestMs || clock.wallMs() > latestWallMs)
-        throw new RingraftError('TIMEOUT', 'what the other site has could not be written here');
+        throw new RingraftError('TIMEOUT', 'timed out writing the changes of the other site to this cluster');
       const failed = await takeOver(left);
       const final = failed.find(
         ({ error }) => !isRingraftError(error) || !(error.mayRetry || error.happened === 'unknown'),

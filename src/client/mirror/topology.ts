@@ -30,9 +30,9 @@ export function linkTo({ bucket }: Mirroring, source: SourceDescription, seenMs:
 export function cycleOf(own: BucketAddress, mirror: Mirroring, source: SourceDescription): string | undefined {
   const at = linkTo(mirror, source, 0)?.upstream.findIndex((address) => isSame(address, own)) ?? -1;
   if (at < 0) return undefined;
-  if (at === 0) return `bucket ${own.bucket} cannot mirror itself: ${mirror.from} leads to this cluster`;
-  const how = at === 1 ? 'is a mirror of it' : 'follows it through other mirrors';
-  return `bucket ${own.bucket} cannot mirror ${mirror.bucket} of ${mirror.from}, which ${how}: that is a cycle; promote that one first`;
+  if (at === 0) return `bucket ${own.bucket} cannot mirror itself: ${mirror.from} refers to this cluster`;
+  const how = at === 1 ? 'is a mirror of it' : 'is an indirect mirror of it';
+  return `bucket ${own.bucket} cannot mirror ${mirror.bucket} of ${mirror.from}, which ${how}: that would be a cycle; promote that bucket first`;
 }
 
 /**
@@ -41,13 +41,13 @@ export function cycleOf(own: BucketAddress, mirror: Mirroring, source: SourceDes
 export function thirdSiteOf(own: BucketAddress, mirror: Mirroring, source: SourceDescription): string | undefined {
   const partner = source.follows?.link?.upstream[0];
   if (!isLeaderlessSource(source) || partner === undefined || isSame(partner, own)) return undefined;
-  const joined = `bucket ${mirror.bucket} of ${mirror.from} is joined with ${partner.bucket} of ${source.follows?.from}`;
-  const instead = `if this site replaces that one, run there first: kvctl mirror create ${mirror.bucket} --from <this cluster>`;
-  return `${joined}, and a leaderless bucket has no third site; ${instead}`;
+  const joined = `bucket ${mirror.bucket} of ${mirror.from} already replicates with ${partner.bucket} of ${source.follows?.from}`;
+  const instead = `if this site replaces its partner, first run at the source: kvctl mirror create ${mirror.bucket} --from <this cluster>`;
+  return `${joined}, and a leaderless bucket can have only two sites; ${instead}`;
 }
 
 /** Why a mirror cannot follow this source, if only one of the two is ordered. */
 export const otherKindWords = ({ from, bucket }: Mirroring, isSourceOrdered: boolean): string =>
   isSourceOrdered
-    ? `bucket ${bucket} of ${from} is ordered, and its mirror is not`
-    : `bucket ${bucket} of ${from} is not ordered, and its mirror is`;
+    ? `bucket ${bucket} of ${from} is ordered, but its mirror is not`
+    : `bucket ${bucket} of ${from} is not ordered, but its mirror is`;

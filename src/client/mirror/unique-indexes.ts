@@ -37,7 +37,10 @@ async function untilIndex(
   const look = async (): Promise<boolean> => {
     const { shards, buckets } = await fetchMap(client, timeoutMs);
     if (!buckets.some(({ indexes }) => indexes?.some((index) => index.id === id))) {
-      throw new RingraftError('CONFLICT', `index ${name} was dropped meanwhile: run the promotion again`);
+      throw new RingraftError(
+        'CONFLICT',
+        `index ${name} was dropped during the promotion; run kvctl mirror promote again`,
+      );
     }
     const nodes = [...new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)))];
     const ask = (node: NodeId) => client.nodeStatus(node, Math.min(maxStatusMs, timeoutMs)).catch(() => undefined);
@@ -51,7 +54,8 @@ async function untilIndex(
     );
   };
   const waiting = { unmet: () => '', timeoutMs: undefined, happened: 'no', onSilence: () => {}, look } as const;
-  if (!(await waitUntil(parts, waiting))) throw new RingraftError('CLOSED', `interrupted at index ${name}`);
+  if (!(await waitUntil(parts, waiting)))
+    throw new RingraftError('CLOSED', `interrupted while waiting for index ${name}`);
 }
 
 /** Waits until the indexes that are unique, or requested to be, are built, and returns them. */

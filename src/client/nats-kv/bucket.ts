@@ -48,7 +48,7 @@ function ttlOf(ttl: string): number {
   const ms = ttlMsOf(ttl);
   if (ms !== undefined && ms > 0) return Math.ceil(ms);
   const shown = typeof ttl === 'string' ? JSON.stringify(ttl) : described(ttl);
-  throw refused(`${shown} is no time to live: 90s, 1h30m or seconds`);
+  throw refused(`invalid TTL: ${shown}; use a positive duration such as 90s or 1h30m, or a number of seconds`);
 }
 
 /** Undefined for a purge without a TTL. With 0, its marker stays for the bucket's marker TTL. */
@@ -246,7 +246,7 @@ export class Bucket implements BucketMethods {
       return;
     }
     if (expected !== undefined) {
-      throw refused('previousSeq is the revision of one key, and cannot go with wildcards', 'previousSeq');
+      throw refused('previousSeq cannot be combined with wildcards; name a single key', 'previousSeq');
     }
     const keys = this.storedKeys(this.filter(key), new AbortController().signal);
     await removeAll(keys, (found) => this.call({ operation: 'del', key: found, options, markers }));
@@ -264,7 +264,7 @@ export class Bucket implements BucketMethods {
     checked({ filter }, knownKvOptions.keys);
     // `Array.map` passes an index after the filter.
     if (typeof more[0] !== 'number' && more.some((argument) => argument !== undefined)) {
-      throw refused('keys takes one argument: give several filters as a list');
+      throw refused('keys takes one argument: pass several filters as an array');
     }
     const wanted = this.filter(filter);
     const decode = (rawKey: string): string => this.decodedKey(rawKey);
@@ -335,7 +335,7 @@ export class Bucket implements BucketMethods {
     const isOrdered = await (from === undefined ? this.isStillOrdered(filter) : this.isOrderedNow(filter));
     if (from !== undefined && !isOrdered) {
       throw refused(
-        `bucket ${this.parts.name} is not ordered, so a watch cannot begin at a revision: leave resumeFromRevision out`,
+        `bucket ${this.parts.name} is not ordered, so a watch cannot start at a revision; omit resumeFromRevision`,
         'resumeFromRevision',
       );
     }

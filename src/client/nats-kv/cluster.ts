@@ -56,7 +56,7 @@ export class Cluster {
     const { metadata, endpoints = [] } = JSON.parse(textOf(data)) as Information;
     const isThis = endpoints.some(({ subject }) => subject?.startsWith(`${prefix}.`));
     if (metadata?.cluster === undefined || !isThis) {
-      throw refused('several clusters share the servers: new Kvm(connection, { cluster }) names one');
+      throw refused('several clusters use these NATS servers; choose one with new Kvm(connection, { cluster })');
     }
     this.name = metadata.cluster;
     return this.name;
@@ -69,7 +69,9 @@ export class Cluster {
     const send = (timeout: number) => connection.request(subject, payload, { timeout });
     const asked = resender.send(send, this.timeoutMs ?? usualTimeoutMs, request === undefined);
     const { data } = await asked.catch((error: unknown) => {
-      throw isDenied(error) ? refused(`NATS lets only administrators do this: ${instead}`) : error;
+      throw isDenied(error)
+        ? refused(`this call requires an administrator's login; an administrator can run: ${instead}`)
+        : error;
     });
     const whole = request === undefined && isPart(bytesOf(data)) ? await this.askInParts(subject) : undefined;
     const answer = JSON.parse(textOf(whole ?? data)) as Answer & { readonly error?: object };
@@ -92,7 +94,7 @@ export class Cluster {
     }
     throw errorOf({
       code: 'TIMEOUT',
-      message: `parts of the answer on ${subject} did not arrive within ${maxWait} ms`,
+      message: `parts of the response on ${subject} did not arrive within ${maxWait} ms`,
       happened: 'no',
     });
   }
@@ -132,7 +134,7 @@ export class Cluster {
       bucket = map.buckets.find((one) => one.name === name && !one.isRemoved);
       replication = map.replication;
     }
-    if (bucket === undefined) throw errorOf({ code: 'NOT_FOUND', message: `there is no bucket ${name}` });
+    if (bucket === undefined) throw errorOf({ code: 'NOT_FOUND', message: `bucket ${name} not found` });
     return { bucket, replication };
   }
 
@@ -154,7 +156,8 @@ export class Cluster {
     const options = { [versionsHeader]: 'outline', [updatesOnlyHeader]: true };
     const { data } = await this.asker.ask({ operation: 'watch', ...asked, options });
     const { sequence } = JSON.parse(textOf(data)) as Page;
-    if (sequence === undefined) throw errorOf({ code: 'BUSY', message: `bucket ${bucket} has just been replaced` });
+    if (sequence === undefined)
+      throw errorOf({ code: 'BUSY', message: `bucket ${bucket} has just been replaced; try again` });
     return { values: sequence.versions, size: sequence.bytes };
   }
 

@@ -25,7 +25,7 @@ export function isCodecs(codecs: unknown): boolean {
  */
 export function textOfName(what: string, name: unknown): string {
   if (typeof name === 'string' || typeof name === 'bigint' || Number.isFinite(name)) return String(name);
-  throw refused(`${what} is text, not ${described(name)}`);
+  throw refused(`${what} must be a string, not ${described(name)}`);
 }
 
 /** Checks what the codec returns, not what it is given: a program's own codec may take objects. */
@@ -41,7 +41,7 @@ export function encodeKey({ key: codec }: KvCodecs, key: string): string {
 export function encodeValue({ value: codec }: KvCodecs, value: Payload): Buffer {
   const encoded: unknown = value === undefined ? value : codec.encode(value);
   if (typeof encoded === 'string' || isUint8Array(encoded)) return Buffer.from(encoded);
-  throw refused(`a value is text or a Uint8Array, not ${described(encoded)}`);
+  throw refused(`a value must be a string or a Uint8Array, not ${described(encoded)}`);
 }
 
 /** The error for a listed entry that the codec cannot decode. It names the key, which the program does not know yet. */

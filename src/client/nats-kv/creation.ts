@@ -50,7 +50,7 @@ function wantedSettings(options: BucketOptions): Partial<Settings> {
 
 /** Never rejects, because the bucket can be used whatever its settings are. */
 export async function warnOfOtherSettings(cluster: Cluster, name: string, options: BucketOptions): Promise<void> {
-  const differences = unservedIn(options).map((option) => `it has no ${option}`);
+  const differences = unservedIn(options).map((option) => `${option} is not supported`);
   const wanted = Object.entries(wantedSettings(options)).filter(([option, value]) => option !== 'ordered' || !value);
   try {
     const described = wanted.length === 0 ? undefined : await cluster.describe(name);
@@ -63,7 +63,8 @@ export async function warnOfOtherSettings(cluster: Cluster, name: string, option
   } catch (error) {
     differences.push(`its ${wanted.map(([option]) => option).join(', ')} could not be read: ${messageOf(error)}`);
   }
-  if (differences.length > 0) warnOnce(`bucket ${name} exists and keeps its settings: ${differences.join('; ')}`);
+  if (differences.length > 0)
+    warnOnce(`bucket ${name} already exists and keeps its settings: ${differences.join('; ')}`);
 }
 
 /** The hidden metadata for settings without effect. It is left out if the nodes report the same without it. */
@@ -109,7 +110,7 @@ const dispensableSettings = [echoedSettings, ['description', 'metadata'], ['mark
 /** Rejects with CONFLICT as its cause if the bucket exists. */
 export async function createBucket(cluster: Cluster, name: string, options: BucketOptions): Promise<void> {
   const [unserved] = namesOtherStream(name, options) ? ['streamName'] : unservedIn(options);
-  if (unserved !== undefined) throw refused(`a bucket of Ringraft has no ${unserved}`, unserved);
+  if (unserved !== undefined) throw refused(`Ringraft does not support the bucket option ${unserved}`, unserved);
   const instead = `kvctl bucket create ${name}`;
   const wanted = wantedSettings(options);
   const { replicas = 1, markerTTL = 0, storage, compression } = wanted;
@@ -135,7 +136,8 @@ export async function createBucket(cluster: Cluster, name: string, options: Buck
       warnings.push(`was created without its ${given.join(' and ')}: ${messageOf(error)}`);
     }
   }
-  if (markerTTL > 0 && wanted.ordered === false) warnings.push('is not ordered, so it has no markers and no markerTTL');
+  if (markerTTL > 0 && wanted.ordered === false)
+    warnings.push('is not ordered, so it has no markers and markerTTL is ignored');
   if (replicas > replication)
     warnings.push(`has the cluster's replication factor ${replication}, not ${replicas} replicas`);
   for (const warning of warnings) warnOnce(`bucket ${name} ${warning}`);

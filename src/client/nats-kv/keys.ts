@@ -39,7 +39,7 @@ export const NoopKvCodecs = (): KvCodecs => ({
 /** A filter on stored (encoded) keys. Throws for an invalid one. */
 export function keyFilter(filters: string | readonly string[] = '>', encode: (key: string) => string): KeyFilter {
   const all = [filters].flat().map(encode);
-  if (all.length === 0) throw refused('a list of keys to filter by is empty');
+  if (all.length === 0) throw refused('the list of key filters must not be empty');
   for (const filter of all) {
     const isMisplaced = /(?:^|\.)>\./.test(filter);
     if (emptyToken.test(filter) || !filterRule.test(filter) || isMisplaced) throw new Error(`invalid key: ${filter}`);

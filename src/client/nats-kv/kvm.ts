@@ -24,7 +24,7 @@ const timeoutMsOf = ({ timeout }: BucketOptions): number | undefined => (timeout
 function connectionOf(given: unknown): NatsConnection {
   const connection = ((given as { readonly nc?: unknown } | undefined)?.nc ?? given) as NatsConnection | undefined;
   if (typeof connection?.request === 'function') return connection;
-  throw refused(`Kvm takes a NATS connection or a JetStream client, not ${described(given)}`);
+  throw refused(`Kvm requires a NATS connection or a JetStream client, not ${described(given)}`);
 }
 
 export class Kvm {
@@ -87,7 +87,11 @@ export class Kvm {
   private async isThere(name: string, options: BucketOptions): Promise<boolean> {
     try {
       const { isOrdered } = await this.asker.checkBucket(name, 'a', timeoutMsOf(options));
-      if (options.ordered && !isOrdered) throw refused(`bucket ${name} exists and is not ordered`, 'ordered');
+      if (options.ordered && !isOrdered)
+        throw refused(
+          `bucket ${name} already exists and is not ordered; omit the option ordered, or use another name`,
+          'ordered',
+        );
       return true;
     } catch (error) {
       if (isStoreError(error, 'NOT_FOUND')) return false;

@@ -33,7 +33,7 @@ export function ttlMsOf(ttl: unknown): number | undefined {
 }
 
 const wholeNumber = (min: number): OptionKind<number> =>
-  optionKind(`a whole number from ${min} on`, (value) => Number.isSafeInteger(value) && (value as number) >= min);
+  optionKind(`an integer of at least ${min}`, (value) => Number.isSafeInteger(value) && (value as number) >= min);
 
 /** A number that is sent in a header. A string of digits, as from a URL or the environment, is accepted too. */
 const headerNumber = (is: string, min: number): OptionKind<number> =>
@@ -47,8 +47,8 @@ const flag = orNull(optionKinds.flag);
 const text = orNull(optionKinds.text);
 const count = orNull(wholeNumber(0));
 const byteLimit = orNull(wholeNumber(-1));
-const revision = headerNumber('a revision, which is a whole number', 0);
-const timeout = orNull(headerNumber('a whole number of milliseconds from 1 on', 1));
+const revision = headerNumber('a non-negative integer', 0);
+const timeout = orNull(headerNumber('a positive integer (milliseconds)', 1));
 
 /** For a setting that changes no result, so that its form does not matter. */
 const anySetting = <Value>(): OptionKind<Value> => optionKind('a setting', (value) => !Number.isNaN(value));
@@ -57,7 +57,7 @@ const streamSetting = anySetting<unknown>();
 
 const isText = optionKinds.text.accepts;
 const filter = optionKind<string | string[]>(
-  'text or a list of texts',
+  'a string or an array of strings',
   (value) => isText(value) || (Array.isArray(value) && Array.from(value).every(isText)),
 );
 

@@ -22,7 +22,7 @@ async function* pagesOf(
       continue;
     }
     if (reset === true || sequence === undefined)
-      throw errorOf({ code: 'BUSY', message: 'the bucket was replaced or rolled back while it was listed' });
+      throw errorOf({ code: 'BUSY', message: 'the bucket was replaced or rolled back during the listing; try again' });
     yield { ...page, sequence };
     if (caughtUp) return;
     ({ since } = page);

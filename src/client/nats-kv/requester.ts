@@ -157,7 +157,9 @@ export class Requester {
     const { headers } = await this.ask({ operation: 'exists', bucket, key }, timeoutMs);
     if (!headers.has(mergedHeaders.context))
       return { isOrdered: headers.has(orderedHeader), keepsCallOrder: headers.has(keepsOrderHeader) };
-    throw refused(`bucket ${bucket} is leaderless: its values have no revision. The client of ringraft serves it`);
+    throw refused(
+      `ringraft/kv cannot open bucket ${bucket}, which is leaderless and has no revisions; use connect from ringraft instead`,
+    );
   }
 
   private readonly keepSpare = (headers: NatsHeaders): void => {
@@ -189,7 +191,10 @@ export class Requester {
     await this.ask({ operation: 'exists', bucket, key: oneKeyOf(key) }, timeoutMs, (received) => {
       headers = received;
     });
-    if (headers === undefined) throw refused(`an answer came without headers: does a stream have ${this.prefix}.>?`);
+    if (headers === undefined)
+      throw refused(
+        `received a response without headers; check that no JetStream stream captures the subjects ${this.prefix}.>`,
+      );
     return cleared(headers);
   }
 }

@@ -34,7 +34,7 @@ const isFinal = (error: unknown): boolean =>
   isDenied(error) || (error instanceof JetStreamApiError && error.status < 500);
 
 const partialResetWarning =
-  'a watch starts over, as after a restore. It began without a listing, so it reports the removal only of keys that it has delivered';
+  'a watch was reset, for example by a restore. Because it started without listing the keys, it reports removals only for keys that it has delivered';
 
 type KnownChange = Change & { readonly key: string };
 
@@ -56,7 +56,7 @@ class KnownKeys {
 
   reset(): void {
     if (this.revisions === undefined) {
-      throw refused('the watch was away for too long, and nobody knows which keys went meanwhile: watch again');
+      throw refused('the watch was disconnected for too long and may have missed deletions; start a new watch');
     }
     this.doubtful = new Map([...this.revisions, ...(this.doubtful ?? [])]);
     this.revisions = new Map();

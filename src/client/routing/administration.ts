@@ -46,7 +46,7 @@ const pollMs = 25;
 const transferAttemptMs = 1000;
 
 const asNodeId = (text: string): NodeId => {
-  if (!isNodeId(text)) throw new RingraftError('BAD_REQUEST', `not a node id: ${JSON.stringify(text)}`);
+  if (!isNodeId(text)) throw new RingraftError('BAD_REQUEST', `invalid node id ${JSON.stringify(text)}`);
   return text;
 };
 
@@ -146,7 +146,7 @@ export class Administration {
       return await this.inbox.requestInParts(subject, payload, timeoutMs, isOrder);
     } catch (error) {
       if (!isNoResponders(error)) throw error;
-      const message = `node ${nodeId} of cluster ${this.cluster} is not there: nobody listens on ${subject}`;
+      const message = `node ${nodeId} of cluster ${this.cluster} is not running or not connected to NATS (no responders on ${subject})`;
       throw new RingraftError('UNREACHABLE', message, { cause: error, fields: { subject, nodeId } });
     }
   }
@@ -180,7 +180,7 @@ export class Administration {
       status?.shards.some((replica) => replica.shardId === shard && isVoting(replica)) === true;
     const votes = nodes.filter((other) => other.id !== nodeId && isVoter(other) && !unfit.includes(other.id)).length;
     if (2 * votes <= replicas.length) {
-      const message = `without node ${nodeId} shard ${shard} has ${votes} caught-up voting replicas of ${replicas.length}: no majority to rebuild it from`;
+      const message = `cannot rebuild the replica of shard ${shard} on node ${nodeId}: the caught-up voters on other nodes (${votes} of ${replicas.length} replicas) are not a majority; start the other nodes and let them catch up`;
       throw new RingraftError('NO_QUORUM', message);
     }
     await this.ask(nodeId, { op: 'rebuildReplica', shardId: shard }, timeoutMs);
@@ -271,15 +271,18 @@ export class Administration {
 }
 
 const notYet = (target: NodeId, shard: number, timeoutMs: number): RingraftError =>
-  new RingraftError('TIMEOUT', `node ${target} does not lead shard ${shard} after ${timeoutMs} ms`, {
+  new RingraftError('TIMEOUT', `node ${target} did not become the leader of shard ${shard} in ${timeoutMs} ms`, {
     happened: 'unknown',
   });
 
 function notBegun(shard: number, timeoutMs: number, refusal: unknown): RingraftError {
   if (isRingraftError(refusal, 'BUSY')) return refusal;
-  const message = `no leader of shard ${shard} took the request within ${timeoutMs} ms: ${messageOf(refusal)}`;
+  const message = `no leader of shard ${shard} accepted the transfer within ${timeoutMs} ms: ${messageOf(refusal)}`;
   return new RingraftError('NO_LEADER', message, { cause: refusal });
 }
 
 const unexpected = (nodeId: string): RingraftError =>
-  new RingraftError('BAD_REQUEST', `node ${nodeId} gave an answer of another kind than asked for`);
+  new RingraftError(
+    'BAD_REQUEST',
+    `unexpected response from node ${nodeId}; check that the client and the node run compatible releases`,
+  );

@@ -26,7 +26,7 @@ export class Attempts {
 
   begin(pending: PendingOperation): void {
     const { operation, link, sentMs } = pending;
-    assert(link !== undefined, 'an attempt has a node');
+    assert(link !== undefined, 'an attempt must have a node');
     operation.requestId = this.table.add(pending);
     if (link.outstanding === 0) link.owesSinceMs = sentMs;
     link.outstanding++;
@@ -49,7 +49,7 @@ export class Attempts {
       return true;
     }
     const lost = pending.lost && lostAttemptOf(pending.lost, requestId);
-    assert(lost !== undefined, 'an attempt is the current one or a lost one');
+    assert(lost !== undefined, 'an attempt must be the current one or a lost one');
     lost.link.outstanding--;
     const others = pending.lost?.toSpliced(pending.lost.indexOf(lost), 1) ?? [];
     pending.lost = others.length > 0 ? others : undefined;

@@ -190,10 +190,13 @@ export class BucketFinds {
     const isOneValue = conditions.eq !== undefined;
     if (index !== undefined) return { bucket, index, places: placesIn(parseSource(index.on), conditions), isOneValue };
     if (bucket.merging !== undefined) {
-      throw new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless, and has no indexes`);
+      throw new RingraftError(
+        'BAD_REQUEST',
+        `bucket ${name} is leaderless, and leaderless buckets do not support indexes`,
+      );
     }
     const names = (bucket.indexes ?? []).map((each) => each.name).join(', ');
-    const there = names === '' ? 'it has none' : `it has ${names}`;
+    const there = names === '' ? 'it has none' : `its indexes are: ${names}`;
     throw new RingraftError('NOT_FOUND', `bucket ${name} has no index ${JSON.stringify(wanted)}; ${there}`);
   }
 }
@@ -217,7 +220,11 @@ function restOf({ gte, lt }: Places, { after, reverse }: FindOptions): Places {
     keyOfPlace(place);
   } catch (cause) {
     if (!isRingraftError(cause)) throw cause;
-    throw new RingraftError('BAD_REQUEST', 'after is not what an answer told to go on with', { cause });
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'invalid position in "after"; pass the position from the previous page, unchanged',
+      { cause },
+    );
   }
   return reverse === true ? { gte, lt: place } : { gte: keyAfter(place), lt };
 }

@@ -154,7 +154,7 @@ export class BucketScans {
   }
 
   private async *itemsOfReplicas(bucket: string, nodeId: string, ranges: readonly RingRange[], options: ScanOptions) {
-    if (!isNodeId(nodeId)) throw new RingraftError('BAD_REQUEST', `not a node id: ${JSON.stringify(nodeId)}`);
+    if (!isNodeId(nodeId)) throw new RingraftError('BAD_REQUEST', `invalid node id ${JSON.stringify(nodeId)}`);
     this.parts.checkOpen();
     const bounds = scanBounds(options);
     if (options.filter !== undefined) await this.untilFiltering(options);

@@ -51,7 +51,7 @@ export function missingFeature(map: ClusterMap, method: Method<unknown>, options
 
 /** `what` completes the phrase "is needed ...", for example "for leases". */
 export function lacksLevel(what: string, needed: Feature, level: number): RingraftError {
-  const message = `feature level ${levelFor(needed)} is needed ${what}; the cluster has ${level} until all its nodes are updated`;
+  const message = `feature level ${levelFor(needed)} is needed ${what}, but the cluster has level ${level}; upgrade all its nodes`;
   return new RingraftError('CONFIG', message);
 }
 

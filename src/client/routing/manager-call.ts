@@ -145,10 +145,10 @@ export class ManagerCall {
     if (!this.mayHaveHappened) {
       return new RingraftError(
         'NO_LEADER',
-        `cluster ${cluster} has no manager at the moment: nobody leads its system shard; \`kvctl status\` shows which nodes are missing`,
+        `cluster ${cluster} has no manager at the moment, because its system shard has no leader; \`kvctl status\` shows which nodes are missing`,
       );
     }
-    const message = `the manager of cluster ${cluster} did not answer within ${timeoutMs} ms`;
+    const message = `the manager of cluster ${cluster} did not respond within ${timeoutMs} ms`;
     return new RingraftError('TIMEOUT', message, { happened: 'unknown' });
   }
 }

@@ -61,7 +61,7 @@ export class MapSource {
   private join(inFlight: Promise<ClusterMapAnswer>, timeoutMs: number): Promise<ClusterMapAnswer> {
     return new Promise((resolve, reject) => {
       const timer = this.clock.after(timeoutMs, () => {
-        reject(new RingraftError('TIMEOUT', `no cluster map within ${Math.round(timeoutMs)} ms`));
+        reject(new RingraftError('TIMEOUT', `no node sent the cluster map within ${Math.round(timeoutMs)} ms`));
       });
       inFlight.then(resolve, reject).finally(() => timer.cancel());
     });
@@ -115,9 +115,9 @@ function explain(error: unknown, cluster: string, timeoutMs: number, stream: unk
   if (!isSilence) return error;
   if (isIncomplete && !isNoResponders(error))
     return new RingraftError('TIMEOUT', missingPartsWords(subject, timeoutMs), { cause: error, fields: { subject } });
-  const what = isNoResponders(error) ? 'nobody listens on' : `within ${Math.round(timeoutMs)} ms nobody answered on`;
+  const what = isNoResponders(error) ? 'no responders on' : `no response within ${Math.round(timeoutMs)} ms on`;
   const also = typeof stream === 'string' ? streamWords(stream, subject) : '';
-  const message = `no node of cluster ${cluster} is there: ${what} ${subject}${also}`;
+  const message = `cannot reach any node of cluster ${cluster}: ${what} ${subject}${also}`;
   return new RingraftError('UNREACHABLE', message, { cause: error, fields: { subject } });
 }
 
@@ -127,10 +127,10 @@ export function parseAnswer<T extends object>({ subject, payload }: BusMessage):
   try {
     parsed = JSON.parse(payload.toString());
   } catch (cause) {
-    throw new RingraftError('BAD_REQUEST', `the answer on ${subject} is not JSON`, { cause });
+    throw new RingraftError('BAD_REQUEST', `the response on ${subject} is not JSON`, { cause });
   }
   if (typeof parsed !== 'object' || parsed === null) {
-    throw new RingraftError('BAD_REQUEST', `the answer on ${subject} is not a JSON object`);
+    throw new RingraftError('BAD_REQUEST', `the response on ${subject} is not a JSON object`);
   }
   if ('error' in parsed) throw errorOfBody(parsed.error as Partial<ErrorBody>);
   return parsed as T;
@@ -138,7 +138,7 @@ export function parseAnswer<T extends object>({ subject, payload }: BusMessage):
 
 function errorOfBody({ code, message, happened, missing }: Partial<ErrorBody>): RingraftError {
   const isKnown = code !== undefined && errorCodes.includes(code);
-  return new RingraftError(isKnown ? code : 'BAD_REQUEST', message ?? `the node answered error ${String(code)}`, {
+  return new RingraftError(isKnown ? code : 'BAD_REQUEST', message ?? `the node responded with error ${String(code)}`, {
     happened: happened === 'unknown' ? 'unknown' : 'no',
     fields: missing === undefined ? {} : { missing },
   });
@@ -148,7 +148,7 @@ function parseMapAnswer(message: BusMessage): ClusterMapAnswer {
   const answer = parseAnswer<Partial<ClusterMapAnswer>>(message);
   const { map, leaders, hasStrays } = answer;
   if (map === undefined || !Array.isArray(map.shards) || !Array.isArray(map.buckets) || !Array.isArray(leaders)) {
-    throw new RingraftError('BAD_REQUEST', 'the answer is not a cluster map');
+    throw new RingraftError('BAD_REQUEST', 'the response is not a cluster map');
   }
   return { map, leaders, ...(hasStrays === true && { hasStrays }) };
 }

@@ -25,7 +25,7 @@ export class OldValues {
   /** Throws CONFIG if the cluster's feature level does not support such writes. */
   prepare(operation: Operation): void {
     const level = levelOf(this.parts.routes.map);
-    if (!supports(level, 'oldValues')) throw lacksLevel('to tell what a write removed', 'oldValues', level);
+    if (!supports(level, 'oldValues')) throw lacksLevel('to return the previous value of a key', 'oldValues', level);
     operation.maxOldValueBytes = Math.min(
       operation.maxOldValueBytes,
       maxReturnedValueBytes(this.parts.maxPayloadBytes()),

@@ -54,7 +54,7 @@ export const happenedSoFar = (pending: PendingOperation): Happened =>
 
 /** `revision` is the key's current revision, or 0 if the key does not exist. */
 export function conflictAt(revision: number, message = ''): ConflictError {
-  const found = revision === 0 ? 'the key is not there' : `the key has revision ${revision}`;
+  const found = revision === 0 ? 'the key does not exist' : `the key has revision ${revision}`;
   return new ConflictError(message || `the condition does not hold: ${found}`, revision);
 }
 
@@ -72,21 +72,23 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
     return conflictAt(result.revision, result.message);
   }
   if (result.code === OrderRefusal.OutOfOrder) {
-    return new RingraftError('BUSY', 'an earlier call on the key has not ended', {
+    return new RingraftError('BUSY', 'an earlier call on the key is still in progress', {
       happened,
       fields: { isOutOfOrder: true },
     });
   }
   if (result.code === OrderRefusal.Fenced) {
     // Another node may have forwarded a copy of the call before the fence was set.
-    return new RingraftError('TIMEOUT', 'the call was given up', { happened: pending.isWrite ? 'unknown' : 'no' });
+    return new RingraftError('TIMEOUT', 'the call timed out and was superseded by a later call on its key', {
+      happened: pending.isWrite ? 'unknown' : 'no',
+    });
   }
   if (code === undefined) {
-    const message = `the node answered with code ${result.code}, which this client does not know`;
+    const message = `the node responded with the unknown code ${result.code}; upgrade the client`;
     return new RingraftError('BAD_REQUEST', message, { happened: pending.isWrite ? 'unknown' : 'no' });
   }
   const earlier = mayHave && !result.maybeHappened ? ', but an earlier attempt got no response' : '';
-  return new RingraftError(code, (result.message || `the node answered ${code}`) + earlier, { happened });
+  return new RingraftError(code, (result.message || `the node responded with ${code}`) + earlier, { happened });
 }
 
 /** The error at the deadline, by the last refusal. */
@@ -94,26 +96,26 @@ type Causes = Readonly<Record<Refusal, { readonly code: ErrorCode; readonly why:
 
 /** The errors for leaderless buckets, where any node can coordinate an operation. */
 export const whyNoNode: Causes = {
-  noLeader: { code: 'UNREACHABLE', why: 'the nodes asked are stopping, or their disks are full' },
-  unreachable: { code: 'UNREACHABLE', why: 'nobody listens on any node' },
-  busy: { code: 'BUSY', why: 'the nodes asked are overloaded' },
+  noLeader: { code: 'UNREACHABLE', why: 'the contacted nodes are stopping, or their disks are full' },
+  unreachable: { code: 'UNREACHABLE', why: 'no node is running and connected to NATS' },
+  busy: { code: 'BUSY', why: 'the contacted nodes are overloaded' },
   noQuorum: { code: 'NO_QUORUM', why: 'too few of the nodes that hold the key can be reached' },
-  wrongShard: { code: 'TIMEOUT', why: 'the nodes asked do not know the shard of the key' },
-  none: { code: 'TIMEOUT', why: 'the operation never left this client' },
+  wrongShard: { code: 'TIMEOUT', why: 'the contacted nodes do not know the shard of the key' },
+  none: { code: 'TIMEOUT', why: 'the operation was still queued in the client' },
 };
 
 export const whyNoLeader: Causes = {
   noLeader: { code: 'NO_LEADER', why: 'the shard of the key has no leader' },
-  unreachable: { code: 'NO_LEADER', why: 'nobody listens on any node that could lead the shard of the key' },
+  unreachable: { code: 'NO_LEADER', why: 'no node with a replica of the key is running and connected to NATS' },
   busy: { code: 'BUSY', why: 'the leader of the key is overloaded' },
-  noQuorum: { code: 'NO_QUORUM', why: 'the leader of the key reaches no majority' },
-  wrongShard: { code: 'TIMEOUT', why: 'the nodes asked hold no replica of the shard of the key' },
+  noQuorum: { code: 'NO_QUORUM', why: 'the leader of the key cannot reach a majority of its replicas' },
+  wrongShard: { code: 'TIMEOUT', why: 'the contacted nodes hold no replica of the shard of the key' },
   none: whyNoNode.none,
 };
 
 /** The error for a write that is too old to be resent safely (see `maxResendSpanMs`). */
 export const errorOfAge = (pending: PendingOperation): RingraftError =>
-  new RingraftError('TIMEOUT', 'no answer, and the shard may have forgotten by now whether it gave one', {
+  new RingraftError('TIMEOUT', 'the write got no response, and is now too old to be retried safely', {
     happened: happenedSoFar(pending),
   });
 
@@ -122,10 +124,10 @@ export const errorOfAge = (pending: PendingOperation): RingraftError =>
  * happened, callers look the bucket's name up again.
  */
 export function errorOfLostHistory(happened: Happened): RingraftError {
-  const what = 'the cluster was founded anew or rolled back';
+  const what = 'the cluster was recreated or rolled back';
   return happened === 'no'
-    ? new RingraftError('NOT_FOUND', `${what}, and the bucket that the request began in is gone`, { happened })
-    : new RingraftError('TIMEOUT', `${what} before the write was answered; it was not sent again`, { happened });
+    ? new RingraftError('NOT_FOUND', `${what}, and the bucket of this request no longer exists`, { happened })
+    : new RingraftError('TIMEOUT', `${what} before the write got a response; the write was not retried`, { happened });
 }
 
 export function errorOfLostRange(pending: PendingOperation, shardId: ShardId): RingraftError {
@@ -143,7 +145,7 @@ export function errorOfDeadline(pending: PendingOperation, isConnected: boolean,
   if (!isAnswered) {
     const where = pending.link === undefined ? '' : `, the last on node ${pending.link.id}`;
     const attemptsMade = attempts === 1 ? '1 attempt' : `${attempts} attempts`;
-    return new RingraftError('TIMEOUT', `no answer within ${timeoutMs} ms (${attemptsMade}${where})`, { happened });
+    return new RingraftError('TIMEOUT', `no response within ${timeoutMs} ms (${attemptsMade}${where})`, { happened });
   }
   if (attempts === 0 && !isConnected) {
     return new RingraftError('UNREACHABLE', `not connected to NATS for ${timeoutMs} ms`, { happened });

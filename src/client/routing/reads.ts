@@ -85,7 +85,7 @@ export class Reads {
         this.degraded.set(name, clock.nowMs() + probeEveryMs);
       }
     }
-    throw new RingraftError('TIMEOUT', `no answer within ${timeoutMs} ms`);
+    throw new RingraftError('TIMEOUT', `no response within ${timeoutMs} ms`);
   }
 
   /** Checks in the background whether an unavailable level works again. Reads do not wait for the check. */
@@ -117,9 +117,9 @@ export function checkReplicaOptions({ level }: Operation, options: ReadOptions):
   checkReadNumbers(options);
   if (options.available === true) return;
   if (options.readQuorum !== undefined && level !== ConsistencyLevel.Quorum) {
-    throw new RingraftError('BAD_REQUEST', 'a read quorum goes with the level quorum');
+    throw new RingraftError('BAD_REQUEST', 'a read quorum requires consistency quorum');
   }
   if (options.maxStalenessMs !== undefined && level !== ConsistencyLevel.One) {
-    throw new RingraftError('BAD_REQUEST', 'a bound of staleness goes with the level one');
+    throw new RingraftError('BAD_REQUEST', 'a maximum staleness requires consistency one');
   }
 }

@@ -354,7 +354,10 @@ export class ReplicaReads {
     if (code === 'CORRUPT') live.damaged = new Set([...live.damaged, link]);
     const isOnAll = code === 'CORRUPT' && this.route(live).replicas.every((replica) => live.damaged.has(replica));
     if (code === 'BAD_REQUEST' || code === 'NOT_FOUND' || isOnAll || code === undefined) {
-      this.fail(live, new RingraftError(code ?? 'BAD_REQUEST', result.message || `the node answered ${result.code}`));
+      this.fail(
+        live,
+        new RingraftError(code ?? 'BAD_REQUEST', result.message || `the node responded with code ${result.code}`),
+      );
       return;
     }
     live.refusal = result;
@@ -434,7 +437,7 @@ export class ReplicaReads {
         this.settle(live, judge(answers).newest);
         return;
       }
-      const message = `${answers.length} of the ${wanted} replicas wanted answered within ${timeoutMs} ms`;
+      const message = `only ${answers.length} of the ${wanted} required replicas responded within ${timeoutMs} ms`;
       this.fail(live, new RingraftError('NO_QUORUM', message));
       return;
     }
@@ -442,7 +445,7 @@ export class ReplicaReads {
     const why = live.refusal?.message ?? '';
     if (refused === 'TOO_STALE' || refused === 'CORRUPT') this.fail(live, new RingraftError(refused, why));
     else
-      this.fail(live, new RingraftError('TIMEOUT', `no replica answered within ${timeoutMs} ms${why && `: ${why}`}`));
+      this.fail(live, new RingraftError('TIMEOUT', `no replica responded within ${timeoutMs} ms${why && `: ${why}`}`));
   }
 
   private settle(live: Live, result: OperationResult): void {

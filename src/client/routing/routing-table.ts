@@ -316,7 +316,7 @@ export class RoutingTable {
 }
 
 function checkShards({ shards, cluster }: ClusterMap): void {
-  if (shards.length === 0) throw new RingraftError('BAD_REQUEST', `the map of ${cluster} has no shards`);
+  if (shards.length === 0) throw new RingraftError('BAD_REQUEST', `the map of cluster ${cluster} has no shards`);
 }
 
 function changedSessions(before: readonly ShardRoute[], after: readonly ShardRoute[]): ReadonlySet<ShardId> {

@@ -300,7 +300,10 @@ export class ScanSource {
         };
       }
       if (attempt.isNodeGone && attempt.wait.isOver) {
-        throw new RingraftError('SNAPSHOT_LOST', `node ${link.id} has a part of the snapshot, and is not there`);
+        throw new RingraftError(
+          'SNAPSHOT_LOST',
+          `node ${link.id} holds part of the snapshot and is unreachable; start the scan again`,
+        );
       }
       attempt.throwIfOver();
       await pause(clock, refusalBackoff.equalJitterMs(random, backOffs));
@@ -309,7 +312,8 @@ export class ScanSource {
 
   private boundsBehind(part: ScanPart, page: ScanPage): ScanBounds {
     const last = page.resumeAfter.length > 0 ? page.resumeAfter : page.pairs.at(-1)?.key;
-    if (last === undefined) throw new RingraftError('BAD_REQUEST', 'a page of a scan does not say where it ended');
+    if (last === undefined)
+      throw new RingraftError('BAD_REQUEST', 'invalid scan page: it has no position to resume from');
     // Copy the key, so that the scan does not retain the page's buffer.
     return boundsAfter(part.bounds, Buffer.from(last), this.context.reverse);
   }
@@ -373,7 +377,7 @@ class PageAttempt {
       if (page.code === 0) return page;
       throw new RingraftError(
         codeOf(page.code) ?? 'BAD_REQUEST',
-        page.message || `the node answered code ${page.code}`,
+        page.message || `the node responded with code ${page.code}`,
       );
     } catch (error) {
       // The caller's deadline passed while pages were arriving, so the node is not at fault. A timer may fire slightly
@@ -456,7 +460,9 @@ class PageAttempt {
   noteNoLeader(link: NodeLink): void {
     this.avoid = link;
     const shards = this.routes.map((route) => route.id).join(', ');
-    const message = this.context.snapshot ? `node ${link.id} serves no snapshot` : `no node leads shard ${shards}`;
+    const message = this.context.snapshot
+      ? `node ${link.id} cannot serve the snapshot`
+      : `no node leads shard ${shards}`;
     this.lastError = new RingraftError('NO_LEADER', message);
   }
 
@@ -466,7 +472,7 @@ class PageAttempt {
     const { hasBegun, leftMs } = this.context.progress;
     if (this.lastError === undefined && hasBegun && leftMs <= 0) throw outOfTime();
     if (this.lastError === undefined || this.lastError.code === 'TIMEOUT') {
-      throw new RingraftError('TIMEOUT', `no page of the scan within ${limitMs} ms`, { cause: this.lastError });
+      throw new RingraftError('TIMEOUT', `the scan received no page within ${limitMs} ms`, { cause: this.lastError });
     }
     throw new RingraftError(this.lastError.code, `${this.lastError.message}; gave up after ${limitMs} ms`);
   }

@@ -9,7 +9,7 @@ export class SeenIndexes {
   }
 
   note(shard: ShardId, index: number): void {
-    assert(index >= 0, () => `shard ${shard} was seen at ${index}`);
+    assert(index >= 0, () => `invalid log index ${index} for shard ${shard}`);
     if (index > this.at(shard)) this.seen.set(shard, index);
   }
 

@@ -41,7 +41,7 @@ class ShardWindow {
   }
 
   settle(sequence: number): void {
-    assert(this.lowest !== undefined && sequence >= this.lowest, 'a sequence settles once');
+    assert(this.lowest !== undefined && sequence >= this.lowest, 'a sequence number must be settled only once');
     if (sequence !== this.lowest) {
       this.settled.add(sequence);
       return;

@@ -91,7 +91,7 @@ export class ServingCluster {
     if (known === undefined || clusterIdOf(known) === undefined) return answer;
     // Leaders prove a majority too, for a login that cannot reach the manager.
     if (answer.leaders.some((leader) => leader !== null) && (isFenced(answer.map) || !isFenced(known))) return answer;
-    const message = `only a node of another cluster named ${cluster} responds, and that cluster has no majority`;
+    const message = `the only responding node belongs to a different cluster that is also named ${cluster} and has no majority; check that the nodes of the original cluster are running`;
     throw new RingraftError('NO_LEADER', message);
   }
 

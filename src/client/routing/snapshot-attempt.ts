@@ -116,14 +116,17 @@ export class SnapshotAttempt {
 
   private noLeaderAt(position: number): RingraftError {
     const shard = this.parts.map.shards.find(({ arcEnd }) => position < arcEnd);
-    return new RingraftError('NO_LEADER', `a snapshot needs all shards, and no leader of shard ${shard?.id} responds`);
+    return new RingraftError(
+      'NO_LEADER',
+      `a snapshot requires all shards, but no leader of shard ${shard?.id} responds`,
+    );
   }
 
   private async hold(nodeId: string, led: readonly NodeShard[]): Promise<CapturedShards> {
     const shards = led.filter((shard) => shard.nodeId === nodeId).map(({ shardId, term }) => ({ shardId, term }));
     const answer = await this.ask(nodeId, { step: 'hold', shards });
     if ('captured' in answer) return answer.captured;
-    throw new RingraftError('BAD_REQUEST', `node ${nodeId} gave an answer of another kind`);
+    throw new RingraftError('BAD_REQUEST', `unexpected response from node ${nodeId} to a snapshot request`);
   }
 
   /** `captures` are in the order of `leaders`. */

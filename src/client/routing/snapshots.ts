@@ -47,7 +47,7 @@ export type SnapshotTimes = {
 };
 
 export const noSnapshotOf = ({ name }: MapBucket): RingraftError =>
-  new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless: its writes have no order, so it has no snapshot`, {
+  new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless, and leaderless buckets do not support snapshots`, {
     fields: { option: 'snapshot' },
   });
 
@@ -95,7 +95,7 @@ export class Snapshots {
         onMapDoubted();
         const delayMs = backoff.equalJitterMs(random, tries);
         if (error.code === 'DISK_FULL' || delayMs >= Math.min(untilMs - clock.nowMs(), leftMs())) {
-          throw new RingraftError(error.code, `no snapshot was taken: ${error.message}`, { cause: error });
+          throw new RingraftError(error.code, `cannot take a snapshot: ${error.message}`, { cause: error });
         }
         await pause(clock, delayMs);
       }
@@ -106,10 +106,15 @@ export class Snapshots {
   async named(name: string, id: string): Promise<Snapshot> {
     const { routes, buckets } = this.parts;
     const nodes = nodesOfSnapshot(id);
-    if (nodes === undefined) throw new RingraftError('BAD_REQUEST', 'the snapshot id is not one that a scan returned');
+    if (nodes === undefined)
+      throw new RingraftError('BAD_REQUEST', 'invalid snapshot id; pass the id that a scan returned, unchanged');
     const areKnown = (): boolean => nodes.every((node) => routes.map.nodes.some((known) => known.id === node));
     if (!areKnown()) await buckets.renew();
-    if (!areKnown()) throw new RingraftError('SNAPSHOT_LOST', 'a node of the snapshot is not in the cluster');
+    if (!areKnown())
+      throw new RingraftError(
+        'SNAPSHOT_LOST',
+        'a node that held part of the snapshot is not in the cluster; start the scan again',
+      );
     const bucket = await this.find(name);
     if (bucket.merging !== undefined) throw noSnapshotOf(bucket);
     return this.snapshotOf(bucket, id, nodes);

@@ -68,5 +68,5 @@ export async function readVersionPage(
     if (routes.isLost(bucket) || removedBucketsOf(routes.map).has(id))
       throw new RingraftError('NOT_FOUND', `bucket ${name} was removed`);
   }
-  throw new RingraftError('NO_LEADER', `the shard of bucket ${name} has no leader, or that is overloaded`);
+  throw new RingraftError('NO_LEADER', `the shard of bucket ${name} has no leader, or its leader is overloaded`);
 }

@@ -250,7 +250,7 @@ export function requested(
 ): RequestedBucketSettings {
   const { ttl, name: named = name, ...settings } = checkedOptions(given, knownAdministration.settings);
   if (named !== name) {
-    const message = `the setting name is ${JSON.stringify(named)}, and the bucket is ${JSON.stringify(name)}: leave it out`;
+    const message = `the setting name is ${JSON.stringify(named)}, but the bucket is named ${JSON.stringify(name)}; omit the setting`;
     throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'name' } });
   }
   const own = settings.metadata ? { ...settings, metadata: { ...settings.metadata } } : settings;
@@ -262,5 +262,5 @@ export const infoOf = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: Sh
 export const noAdministrator = (): RingraftError =>
   new RingraftError(
     'DENIED',
-    'this user has the rights of an application; administration needs those of an administrator',
+    "administration requires an administrator's login, but this client has an application's login",
   );

@@ -21,11 +21,14 @@ export const bytes: Codec<Buffer, string | Uint8Array> = {
 export const text: Codec<string> = {
   encode(value) {
     if (typeof value === 'string') return value;
-    throw new RingraftError('BAD_REQUEST', `a key or value of the codec \`text\` is text, not ${described(value)}`);
+    throw new RingraftError('BAD_REQUEST', `the codec \`text\` requires a string, not ${described(value)}`);
   },
   decode(value) {
     if (isUtf8(value)) return value.toString();
-    throw new RingraftError('BAD_REQUEST', 'these bytes are no text: open the bucket with the codec `bytes` for them');
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'the bytes are not valid UTF-8; open the bucket with the codec `bytes` to read them',
+    );
   },
 };
 
@@ -41,16 +44,16 @@ const jsonCodec: Codec<unknown> = {
   encode(value) {
     // JSON.stringify would store null.
     if (typeof value === 'number' && !Number.isFinite(value))
-      throw new RingraftError('BAD_REQUEST', `JSON has no ${value}`);
+      throw new RingraftError('BAD_REQUEST', `cannot encode ${value} as JSON`);
     const written = JSON.stringify(value) as string | undefined;
     if (written !== undefined) return written;
-    throw new RingraftError('BAD_REQUEST', `JSON has no ${typeof value}`);
+    throw new RingraftError('BAD_REQUEST', `cannot encode a value of type ${typeof value} as JSON`);
   },
   decode(value) {
     try {
       return JSON.parse(value.toString());
     } catch (cause) {
-      throw new RingraftError('BAD_REQUEST', 'the value is no JSON', { cause });
+      throw new RingraftError('BAD_REQUEST', 'the value is not valid JSON', { cause });
     }
   },
 };

@@ -131,10 +131,7 @@ async function connectOver(connection: NatsClient, options: StoreOptions): Promi
 /** The users of `kvctl init --secure` may subscribe only under their own inbox prefix. */
 function withInboxHint(error: unknown): unknown {
   if (!isRingraftError(error, 'DENIED') || !String(error.fields.subject).startsWith('_INBOX.')) return error;
-  return withAdviceIfDenied(
-    error,
-    "give the option inboxPrefix, which is nats.inboxPrefix in the user's configuration",
-  );
+  return withAdviceIfDenied(error, "set the option inboxPrefix to the nats.inboxPrefix of this login's configuration");
 }
 
 function optionsIn(first: unknown, second: StoreOptions | undefined): StoreOptions {
@@ -142,12 +139,12 @@ function optionsIn(first: unknown, second: StoreOptions | undefined): StoreOptio
   if (!hasUrl) {
     // `connect(process.env.URL, options)` with an unset variable must not drop the options. A number is the index of `Array.map`.
     if (second !== undefined && typeof second !== 'number')
-      throw new RingraftError('BAD_REQUEST', 'connect takes a URL before its options, and got none');
+      throw new RingraftError('BAD_REQUEST', 'the URL passed to connect is missing; pass a URL, or only the options');
     return checkedOptions(first as StoreOptions, connectOptions);
   }
   const options = checkedOptions(second ?? {}, connectOptions);
   if (options.servers === undefined) return { ...options, servers: serversOfUrls(first) };
-  throw new RingraftError('BAD_REQUEST', 'a URL and the option servers exclude each other', {
+  throw new RingraftError('BAD_REQUEST', 'a URL cannot be combined with the option servers', {
     fields: { option: 'servers' },
   });
 }
@@ -174,7 +171,7 @@ async function targetOf(options: StoreOptions): Promise<Target> {
   if (named.length === 0) {
     throw new RingraftError(
       'BAD_REQUEST',
-      'which servers? Give the option servers or config, or the variable NATS_URL',
+      'no NATS server specified; set the option servers or config, or the environment variable NATS_URL',
     );
   }
   const timeoutMs = millisecondsOf(timeout);

@@ -108,7 +108,12 @@ async function check({ watcher, timeoutMs, clock }: EnsureParts, declared: Decla
   const deadlineMs = clock.nowMs() + timeoutMs;
   const late = new AbortController();
   const timer = clock.after(timeoutMs, () => {
-    late.abort(new RingraftError('TIMEOUT', `no node has described bucket ${declared.name}`));
+    late.abort(
+      new RingraftError(
+        'TIMEOUT',
+        `timed out waiting for the settings of bucket ${declared.name}; check that the nodes are running`,
+      ),
+    );
   });
   try {
     for (let retries = 0, looks = 0; ; retries++) {
@@ -130,7 +135,7 @@ async function check({ watcher, timeoutMs, clock }: EnsureParts, declared: Decla
 
 /** Throws unless the bucket is as declared. */
 function compared(bucket: Awaited<ReturnType<typeof describe>>, { name, settings, indexes }: Declared): BucketInfo {
-  if (bucket === undefined) throw needsAdministrator(`there is no bucket ${name}`, name);
+  if (bucket === undefined) throw needsAdministrator(`bucket ${name} does not exist`, name);
   checkSameSettings(bucket, settings);
   const info = infoOf(shownBucket(bucket));
   const [missing] = missingIndexes(info, indexes);
@@ -147,17 +152,20 @@ function missingIndexes(
     const known = indexes.find((index) => index.name === name);
     if (known === undefined || known.on === on)
       return known === undefined || (unique === true && known.unique !== true);
-    const message = `bucket ${bucket} has an index ${name} over ${known.on} instead of ${on}; nothing was changed`;
+    const message = `bucket ${bucket} already has an index ${name} on ${known.on} instead of ${on}; nothing was changed`;
     throw new RingraftError('CONFLICT', message, { fields: { bucket, index: name } });
   });
 }
 
 async function describe(watcher: EnsureParts['watcher'], name: string, signal: AbortSignal) {
   const description = await watcher.describe(name, signal).catch((error: unknown) => {
-    throw withAdviceIfDenied(error, 'checking a bucket needs the right to read all of it');
+    throw withAdviceIfDenied(error, "checking a bucket's settings requires the right to read the whole bucket");
   });
   if (description === undefined) {
-    throw new RingraftError('CONFIG', 'a node of release 0.2 cannot describe a bucket to an application');
+    throw new RingraftError(
+      'CONFIG',
+      'a node of release 0.2 cannot report the settings of a bucket to an application; upgrade all nodes',
+    );
   }
   return description.bucket;
 }

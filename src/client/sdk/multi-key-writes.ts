@@ -12,7 +12,7 @@ export class PartlyFailedError<Result = unknown> extends RingraftError {
     failed: number,
     readonly outcomes: readonly Settled<Result>[],
   ) {
-    super(first.code, `${failed} of ${outcomes.length} writes failed, the first: ${first.message}`, {
+    super(first.code, `${failed} of ${outcomes.length} writes failed; first error: ${first.message}`, {
       happened: happenedOf(outcomes),
       fields: first.fields,
       cause: first,
@@ -33,7 +33,7 @@ const happenedOf = (outcomes: readonly Settled<unknown>[]): Happened =>
 export function listOf<Item, Encoded>(items: Iterable<Item>, what: string, encode: (item: Item) => Encoded): Encoded[] {
   const isIterable = typeof items === 'object' && items !== null && Symbol.iterator in items;
   if (isIterable && !ArrayBuffer.isView(items)) return Array.from(items, encode);
-  throw new RingraftError('BAD_REQUEST', `${what} are a list or another iterable, not ${described(items)}`);
+  throw new RingraftError('BAD_REQUEST', `${what} must be an array or another iterable, not ${described(items)}`);
 }
 
 /** Returns the results, or throws unless all operations succeeded. */

@@ -43,7 +43,7 @@ export const duration = optionKind<Duration>(
 
 type Lease = { readonly name: string; readonly revision: number };
 
-const lease = optionKind<Lease>('a lease, as bucket.lease gives it', (value) => {
+const lease = optionKind<Lease>('a lease returned by bucket.lease', (value) => {
   if (!anObject().accepts(value)) return false;
   const { name, revision } = value as Partial<Lease>;
   return textOrBytes.accepts(name) && (revision === undefined || number.accepts(revision));
@@ -299,7 +299,10 @@ export function millisecondsOf(given: Duration): number {
   const ms = typeof given === 'string' ? durationOf(given) : given;
   if (number.accepts(ms)) return Math.round(ms as number);
   const shown = typeof given === 'string' ? JSON.stringify(given) : described(given);
-  throw new RingraftError('BAD_REQUEST', `not a duration: ${shown}; write 500, '90s' or '1h30m'`);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `invalid duration: ${shown}; use milliseconds, or a string such as '90s' or '1h30m'`,
+  );
 }
 
 /** An undefined option counts as absent, in the underlying clients too. */

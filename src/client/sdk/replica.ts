@@ -174,7 +174,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   private get completeCopy(): Copies<Value, Key> {
     if (this.failure !== undefined) throw this.failure.error;
     if (this.copies === undefined) {
-      throw new RingraftError('BAD_REQUEST', 'the copy is not whole yet: await its `ready` first');
+      throw new RingraftError('BAD_REQUEST', 'the local replica is still loading: await its `ready` first');
     }
     return this.copies;
   }
@@ -246,7 +246,9 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     return new Promise((resolve, reject) => {
       if (this.failure !== undefined) throw this.failure.error;
       const timer = systemClock.after(timeoutMs, () => {
-        waiter.settle(new RingraftError('TIMEOUT', `nobody said within ${timeoutMs} ms that the copy is up to date`));
+        waiter.settle(
+          new RingraftError('TIMEOUT', `no node confirmed within ${timeoutMs} ms that the local replica is up to date`),
+        );
       });
       const abort = (): void => waiter.settle(abortedError(signal as AbortSignal, 'no'));
       addAbortListener(signal, abort);
@@ -266,7 +268,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
 
   /** Stops the watch. Reads then throw CLOSED. */
   async close(): Promise<void> {
-    this.end(new RingraftError('CLOSED', 'the copy was closed'));
+    this.end(new RingraftError('CLOSED', 'the local replica was closed'));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

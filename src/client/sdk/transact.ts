@@ -46,7 +46,7 @@ type Work<T> = (transaction: Transacting) => Promise<T>;
 type Outcome<T> = { readonly result: T } | { readonly error: unknown };
 
 export async function transact<T>(parts: TransactParts, work: Work<T>, options: TransactionCallOptions): Promise<T> {
-  checkArgument('the work of a transaction', work, optionKinds.action);
+  checkArgument('the first argument of transact', work, optionKinds.action);
   const checked = checkedOptions(options, knownInTransactions.transact);
   const { requestId } = checked;
   const outcome = await new Call(parts, work, checked).outcome().catch((error: unknown) => {
@@ -148,7 +148,10 @@ class Call<T> {
     const isWrite = (request.do?.length ?? 0) > 0;
     const optionsNow = () => {
       if (isWrite && clock.nowMs() >= this.deadline.atMs) {
-        throw new RingraftError('TIMEOUT', 'the time was over before the function had ended; nothing was changed');
+        throw new RingraftError(
+          'TIMEOUT',
+          'the transaction timed out before its function returned; nothing was changed',
+        );
       }
       const limits = limitsOf({ timeout: this.deadline.leftMs(), signal });
       return { ...limits, ...(request.receipt !== undefined && { requestId }) };
@@ -167,7 +170,7 @@ export const isRefusedEarly = (error: unknown): boolean =>
   isRingraftError(error) && error.happened === 'no' && earlyRefusals.includes(error.code);
 
 const contended = (): RingraftError =>
-  new RingraftError('CONFLICT', 'others change what the transaction reads, again and again; nothing was changed');
+  new RingraftError('CONFLICT', 'other clients kept changing the keys that the transaction reads; nothing was changed');
 
 function receiptOf(result: unknown): Buffer {
   try {

@@ -90,7 +90,7 @@ export class Footprint {
       return;
     }
     if (!holdsAfter(earlier, write)) {
-      const message = `${write.op} of ${write.key}: the condition does not hold of what the function wrote before`;
+      const message = `${write.op} of ${write.key}: the condition does not hold after the earlier write of this key in the same transaction`;
       this.conflict ??= new ConflictError(`${message}; nothing was changed`, 0);
     }
     const { ifAbsent, ifRevision, ifValue } = earlier;
@@ -108,7 +108,7 @@ function holdsAfter(earlier: Write, { ifAbsent, ifRevision, ifValue }: Write): b
   if (ifAbsent === true || ifRevision === 0) return earlier.op === 'delete';
   if (ifValue !== undefined) return earlier.op === 'put' && earlier.value.equals(ifValue);
   if (ifRevision === undefined) return true;
-  const message = `ifRevision cannot follow a write of ${earlier.key} in the same function, which has no revision yet`;
+  const message = `ifRevision cannot follow a write of ${earlier.key} in the same transaction, because that write has no revision yet`;
   throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'ifRevision' } });
 }
 
@@ -177,7 +177,7 @@ export class Transacting {
     if (coding !== undefined) return coding;
     throw new RingraftError(
       'BAD_REQUEST',
-      `${method} takes a bucket of store.bucket() first, not ${described(bucket)}`,
+      `${method} requires a bucket from store.bucket() as its first argument, not ${described(bucket)}`,
     );
   }
 }

@@ -64,16 +64,17 @@ export class Transaction<Read, Write = Read, Key = string> {
   /** The operations that follow run if any requirement does not hold. */
   otherwise(...surplus: []): this {
     if ((surplus as readonly unknown[]).some((argument) => argument !== undefined)) {
-      throw new RingraftError('BAD_REQUEST', '`otherwise` takes no arguments: its operations are the calls behind it');
+      throw new RingraftError('BAD_REQUEST', '`otherwise` takes no arguments: chain its operations after it');
     }
-    if (this.isElse) throw new RingraftError('BAD_REQUEST', 'a transaction has one `otherwise`');
+    if (this.isElse) throw new RingraftError('BAD_REQUEST', 'a transaction can have only one `otherwise`');
     this.isElse = true;
     return this;
   }
 
   private add(key: Key, work: TransactionWork): this {
     if (this.isElseIf) {
-      const message = 'a `when` behind `otherwise` does not guard what follows it: give the write a condition instead';
+      const message =
+        'a `when` after `otherwise` does not guard the operations that follow it; put a condition on the write instead';
       throw new RingraftError('BAD_REQUEST', message);
     }
     this.branches[this.isElse ? 1 : 0].push({ key: copyIfBytes(key) as Key, work });

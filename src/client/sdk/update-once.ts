@@ -90,7 +90,9 @@ export class UpdateOnce<Read, Write, Key> {
     const [tag] = receipt;
     if (revision === undefined || (tag !== valueTag && tag !== hashTag)) {
       const fields = { option: 'requestId' };
-      throw new RingraftError('BAD_REQUEST', 'the request id was that of a transaction', { fields });
+      throw new RingraftError('BAD_REQUEST', 'the request id was already used for a transaction; use a new id', {
+        fields,
+      });
     }
     try {
       const bytes = tag === valueTag ? receipt.subarray(1) : await this.valueAt(revision, options);

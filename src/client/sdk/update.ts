@@ -34,7 +34,7 @@ export async function update<Read, Write, Key>(
   change: (value: Read, siblings: readonly Read[]) => Write | Promise<Write>,
   options: UpdateOptions<Read>,
 ): Promise<Changed<Write, Key>> {
-  checkArgument('the change of update', change, optionKinds.action);
+  checkArgument('the second argument of update', change, optionKinds.action);
   const { initial, timeout, requestId, ...others } = checkedOptions(options, known.update);
   const deadline = new CallDeadline(parts.clock, millisecondsOf(timeout ?? parts.timeoutMs));
   const { leftMs } = deadline;
@@ -87,15 +87,11 @@ async function latest({ lookUp }: Pick<UpdateParts<never, never, never>, 'lookUp
 }
 
 const notLeaderless = (): RingraftError =>
-  new RingraftError(
-    'BAD_REQUEST',
-    'requestId is not for a leaderless bucket: it does not record the outcomes of writes',
-    {
-      fields: { option: 'requestId' },
-    },
-  );
+  new RingraftError('BAD_REQUEST', 'requestId is not supported in a leaderless bucket', {
+    fields: { option: 'requestId' },
+  });
 
 function initialOf<Read>(key: unknown, initial: Read | undefined): Read {
   if (initial !== undefined) return initial;
-  throw new RingraftError('NOT_FOUND', `no such key: ${String(key)}; give \`initial\` to begin with something`);
+  throw new RingraftError('NOT_FOUND', `no such key: ${String(key)}; set the option \`initial\` to create it`);
 }

@@ -34,18 +34,15 @@ export function serversOfUrls(given: string | URL | readonly unknown[]): string[
   return urls.map((url, at) => {
     const which = urls.length === 1 ? 'the URL' : `URL ${at + 1}`;
     if (typeof url !== 'string' && !(url instanceof URL)) {
-      throw new RingraftError('BAD_REQUEST', `${which} is text or a URL, not ${typeof url}`);
+      throw new RingraftError('BAD_REQUEST', `${which} must be a string or a URL, not ${typeof url}`);
     }
     const text = String(url);
     const unsupported = whyNotNatsAddress(text);
     if (unsupported !== undefined) throw new RingraftError('CONFIG', unsupported);
     if (otherScheme.test(text))
-      throw new RingraftError('BAD_REQUEST', `${which} has a scheme other than nats:// and tls://`);
+      throw new RingraftError('BAD_REQUEST', `${which} must have the scheme nats:// or tls://`);
     if (text.trim() === '' || hostAndPort.test(placeIn(text))) return text;
     const form = 'nats://[user:password@]host[:port], without a path or query';
-    throw new RingraftError(
-      'BAD_REQUEST',
-      `${which} does not have the form ${form}; options go into the second argument`,
-    );
+    throw new RingraftError('BAD_REQUEST', `${which} must have the form ${form}; pass options as the second argument`);
   });
 }

@@ -52,7 +52,7 @@ export function watchedOf<Key>(
 ): Watched {
   if ((prefix !== undefined || patterns !== undefined) && key !== undefined) {
     const other = prefix === undefined ? 'filter' : 'prefix';
-    throw new RingraftError('BAD_REQUEST', `the options ${other} and key exclude each other`);
+    throw new RingraftError('BAD_REQUEST', `the option ${other} cannot be combined with key`);
   }
   const only = key ?? prefix;
   const given = only === undefined ? Buffer.alloc(0) : codecs.keyBytes(only);
@@ -70,7 +70,7 @@ function startOf({ since, afterRevision }: Pick<WatchOptions, 'since' | 'afterRe
   const refusal = (why: string) =>
     new RingraftError('BAD_REQUEST', `"afterRevision" ${why}`, { fields: { option: 'afterRevision' } });
   if (since !== undefined) throw refusal('cannot be combined with "since"');
-  if (!Number.isSafeInteger(afterRevision) || afterRevision < 0) throw refusal('is a whole number from 0');
+  if (!Number.isSafeInteger(afterRevision) || afterRevision < 0) throw refusal('must be a non-negative integer');
   return String(afterRevision);
 }
 

@@ -15,7 +15,7 @@ import { endWhenSilent } from './pings.js';
 import { TrafficMeter } from './traffic-meter.js';
 
 const closedError = (cause?: Error): RingraftError =>
-  new RingraftError('CLOSED', 'the NATS connection in the option connection is closed', { cause });
+  new RingraftError('CLOSED', 'the NATS connection that was passed as the option connection is closed', { cause });
 
 class BorrowedLane implements BusLane {
   /** Undefined while the package reconnects, so that nothing is published into its buffer. */
@@ -74,7 +74,7 @@ class BorrowedLane implements BusLane {
         if (borrowed.isClosed) {
           throw new RingraftError(
             'UNREACHABLE',
-            `no NATS server answers on the given connection within ${this.timeoutMs} ms`,
+            `no NATS server responded on the given connection within ${this.timeoutMs} ms`,
           );
         }
       } while (!(await borrowed.flush()));

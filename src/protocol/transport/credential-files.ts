@@ -30,7 +30,7 @@ const maxTimeMs = 8.64e15;
 
 function certificatesIn(text: string): readonly X509Certificate[] {
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
-  if (blocks === null) throw new Error('it holds no certificate');
+  if (blocks === null) throw new Error('it contains no PEM certificate');
   return blocks.map((pem) => new X509Certificate(pem));
 }
 
@@ -56,7 +56,7 @@ function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate): bool
 /** Empty if the JWT never expires. */
 function loginDates(text: string, source: string): readonly ExpiryDate[] {
   const claims = /^\s*eyJ[\w-]*\.([\w-]+)\./m.exec(text)?.[1];
-  if (claims === undefined) throw new Error('it holds no user JWT');
+  if (claims === undefined) throw new Error('it contains no user JWT');
   const { exp, name, sub } = JSON.parse(Buffer.from(claims, 'base64url').toString()) as Record<string, unknown>;
   if (typeof exp !== 'number' || exp <= 0) return [];
   const subject = String(name ?? sub ?? '').slice(0, maxSubjectLength);

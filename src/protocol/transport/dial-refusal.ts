@@ -42,8 +42,10 @@ export class DialTimeout extends Error {
 export const nobodyAnswers = 'no NATS server answers at PLACES';
 export const unreachable = (what: string, cause?: unknown): Refusal => ({ code: 'UNREACHABLE', what, cause });
 
-export const withoutTls = unreachable('NATS at PLACES offers no TLS');
-export const otherServer = unreachable('another NATS server answers at PLACES');
+export const withoutTls = unreachable(
+  'NATS at PLACES does not offer TLS; enable TLS on the server, or connect without it',
+);
+export const otherServer = unreachable('a different NATS server than expected responds at PLACES');
 
 export const untrusted = (cause: unknown): Refusal => ({
   ...unreachable(`cannot trust NATS at PLACES: ${messageOf(cause)}`, cause),
@@ -60,7 +62,7 @@ export const malformedLogin = (cause: unknown): Refusal => ({
 /** A server with `handshake_first` waits for the client's handshake, and hangs up after its TLS timeout. */
 const ungreeted = (does: string, cause: unknown): Refusal => ({
   ...unreachable(
-    `${nobodyAnswers}: something takes connections there, and ${does} (a server with handshake_first needs nats.tls.handshakeFirst)`,
+    `${nobodyAnswers}: the port accepts connections, but ${does} (a server with handshake_first needs nats.tls.handshakeFirst)`,
     cause,
   ),
   isOutOfOrder: true,
@@ -78,21 +80,23 @@ export function explain(progress: DialProgress, cause: Error | undefined): Refus
     return { code: isLogin ? 'DENIED' : 'UNREACHABLE', what, cause, isPersistent: true };
   }
   if (!hasConnected) return unreachable(nobodyAnswers, cause);
-  if (cause instanceof NotNatsError) return unreachable(`${nobodyAnswers}: another kind of server does`, cause);
-  if (!isGreeted && !isEncrypted) return ungreeted(cause instanceof DialTimeout ? 'says nothing' : 'hangs up', cause);
+  if (cause instanceof NotNatsError)
+    return unreachable(`${nobodyAnswers}: the server there does not speak the NATS protocol`, cause);
+  if (!isGreeted && !isEncrypted)
+    return ungreeted(cause instanceof DialTimeout ? 'sends nothing' : 'closes them', cause);
   if (!isGreeted && plainTextCodes.includes((cause as NodeJS.ErrnoException | undefined)?.code)) {
     const what =
       'cannot begin with TLS at PLACES: nats.tls.handshakeFirst is set, but the server has no handshake_first';
     return { ...unreachable(what, cause), isOutOfOrder: true, isPersistent: true };
   }
   if (cause instanceof DialTimeout) {
-    return unreachable(`${nobodyAnswers}: something takes connections there, and says nothing`, cause);
+    return unreachable(`${nobodyAnswers}: the port accepts connections, but sends nothing`, cause);
   }
   // An error of Node.js comes from TLS unless it names a system call, as socket errors do.
   if (isEncrypted && cause !== undefined && !('syscall' in cause)) return untrusted(cause);
   if (!isGreeted) return unreachable(nobodyAnswers, cause);
   return {
-    ...unreachable('NATS at PLACES refused the connection: it hung up', cause),
+    ...unreachable('NATS at PLACES refused the connection without giving a reason; see the log of nats-server', cause),
     isMute: true,
     isPersistent: true,
   };

@@ -29,11 +29,11 @@ const letterR = 0x72;
 
 /** The suffix of a timeout message when only a JetStream stream responded. */
 export const streamWords = (stream: string, subject: string): string =>
-  `; only the JetStream stream ${stream} answers: take ${subject} out of its subjects`;
+  `; only the JetStream stream ${stream} responded: remove ${subject} from its subjects`;
 
 /** The message of a timeout after the response had begun to arrive. */
 export const missingPartsWords = (subject: string, timeoutMs: number): string =>
-  `only some parts of the answer on ${subject} arrived within ${Math.round(timeoutMs)} ms. It is larger than max_payload: allow more time, and let NATS pass several responses to one request (allow_responses, response_type)`;
+  `only some parts of the response on ${subject} arrived within ${Math.round(timeoutMs)} ms. It is larger than max_payload: raise the timeout, and let NATS allow several responses to one request (allow_responses, response_type)`;
 
 /** Whether the error is the NATS "no responders" status. */
 export const isNoResponders = (error: unknown): boolean =>
@@ -98,7 +98,7 @@ export class Inbox {
     this.remove(subject, waiting);
     if (message.noResponders) {
       const fields = { subject: waiting.subject, noResponders: true };
-      waiting.reject(new RingraftError('UNREACHABLE', `nobody listens on ${waiting.subject}`, { fields }));
+      waiting.reject(new RingraftError('UNREACHABLE', `no responders on ${waiting.subject}`, { fields }));
     } else {
       waiting.resolve(payload === message.payload ? message : { ...message, payload });
     }
@@ -168,7 +168,7 @@ export class Inbox {
         const also = stream === undefined ? '' : streamWords(stream, subject);
         const message = isIncomplete
           ? missingPartsWords(subject, timeoutMs)
-          : `no answer on ${subject} within ${Math.round(timeoutMs)} ms${also}`;
+          : `no response on ${subject} within ${Math.round(timeoutMs)} ms${also}`;
         const fields = { subject, ...(stream === undefined ? {} : { stream }), ...(isIncomplete && { isIncomplete }) };
         reject(new RingraftError('TIMEOUT', message, { happened, fields }));
       };
@@ -194,7 +194,7 @@ export class Inbox {
   }
 
   close(): void {
-    assert(!this.closed, 'an inbox closes once');
+    assert(!this.closed, 'an inbox must be closed only once');
     this.closed = true;
     this.subscription.unsubscribe();
     for (const [replyTo, waiting] of this.waiting) {

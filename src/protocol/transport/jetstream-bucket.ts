@@ -47,7 +47,7 @@ type ConsumerInfo = { readonly name: string; readonly ts?: string; readonly num_
 async function call<Answer>(requests: JetStreamRequests, subject: string, request: object): Promise<Answer> {
   const [response] = await requests.gather(subject, request, timeoutMs, () => true);
   if (response === undefined) throw new Error(`no response to $JS.API.${subject}`);
-  if (response.noResponders) throw new Error('the server or the account has no JetStream');
+  if (response.noResponders) throw new Error('JetStream is not enabled for this server or account');
   const answer = JSON.parse(response.payload.toString()) as Answer & { readonly error?: ApiError };
   if (answer.error !== undefined) throw Object.assign(new Error(answer.error.description), answer.error);
   return answer;
@@ -114,7 +114,7 @@ async function* lastMessages(
       if (delivery === undefined) continue;
       // The consumer resends nothing that was lost with a connection, or arrived after its page had timed out.
       if (delivery.sequence !== last.sequence + 1)
-        throw new Error('messages were lost on the way, so keys would be missing');
+        throw new Error('messages were lost in transit, so keys would be missing; try again');
       last = delivery;
       yield messageIn(message, delivery);
     }
@@ -122,7 +122,10 @@ async function* lastMessages(
   // Ringraft's count is reliable, but the revisions of a sharded bucket have no order to go on in.
   if (isRingraft) {
     if (last.pending === 0) return;
-    throw new RingraftError('TIMEOUT', `Ringraft sends nothing more of ${stream.name}`);
+    throw new RingraftError(
+      'TIMEOUT',
+      `timed out waiting for the remaining messages of ${stream.name} from Ringraft; try again`,
+    );
   }
   try {
     yield* lastMessagesAfter(stream, last.streamSequence);
@@ -150,7 +153,8 @@ async function* entriesOf(bus: Bus, stream: Stream): AsyncGenerator<JetStreamEnt
 
 /** Yields every key with its latest value. A key that changes meanwhile has either its old or its new value. */
 export async function* readJetStreamBucket(options: NatsOptions, bucket: string): AsyncGenerator<JetStreamEntry> {
-  if (!/^[-\w]+$/.test(bucket)) throw new RingraftError('BAD_REQUEST', `no bucket of JetStream is called ${bucket}`);
+  if (!/^[-\w]+$/.test(bucket))
+    throw new RingraftError('BAD_REQUEST', `invalid JetStream bucket name ${JSON.stringify(bucket)}`);
   const bus = await connectNats(options, ['client']);
   const stream = new Stream(bus, `KV_${bucket}`, undefined, timeoutMs);
   try {
@@ -158,8 +162,12 @@ export async function* readJetStreamBucket(options: NatsOptions, bucket: string)
   } catch (cause) {
     if (cause instanceof RingraftError) throw cause;
     const isMissing = (cause as ApiError).err_code === streamNotFound;
-    const what = isMissing ? 'there is no such bucket' : messageOf(cause);
-    throw new RingraftError(isMissing ? 'NOT_FOUND' : 'UNREACHABLE', `JetStream, bucket ${bucket}: ${what}`, { cause });
+    const what = isMissing ? 'not found' : messageOf(cause);
+    throw new RingraftError(
+      isMissing ? 'NOT_FOUND' : 'UNREACHABLE',
+      `cannot read JetStream bucket ${bucket}: ${what}`,
+      { cause },
+    );
   } finally {
     await stream.close();
   }

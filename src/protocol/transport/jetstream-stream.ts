@@ -81,7 +81,8 @@ export class Stream {
 
   /** A request without a connection would be dropped, and wait for its timeout. */
   private checkConnected(): void {
-    if (!this.bus.isConnected('client')) throw new RingraftError('UNREACHABLE', "the source's NATS is not connected");
+    if (!this.bus.isConnected('client'))
+      throw new RingraftError('UNREACHABLE', 'not connected to the NATS server of the source');
   }
 
   private async call<Answer>(subject: string, request?: object): Promise<Answer & Pick<JetStreamInfo, 'isRingraft'>> {
@@ -89,7 +90,11 @@ export class Stream {
     const [response] = await this.requests.gather(subject, request, this.timeoutMs, () => true);
     const whole = `${this.requests.prefix}.${subject}`;
     if (response === undefined) throw new RingraftError('TIMEOUT', `JetStream does not respond on ${whole}`);
-    if (response.noResponders) throw new RingraftError('UNREACHABLE', `no JetStream listens on ${whole}`);
+    if (response.noResponders)
+      throw new RingraftError(
+        'UNREACHABLE',
+        `no responders on ${whole}; check that JetStream is enabled for this account and domain`,
+      );
     let answer: Answer & { readonly error?: ApiError; readonly served_by?: string };
     try {
       answer = { ...JSON.parse(response.payload.toString()) };
@@ -101,7 +106,7 @@ export class Stream {
     if (answer.error === undefined) return { ...answer, isRingraft };
     const { code, err_code: apiCode, description } = answer.error;
     if (apiCode === streamNotFound) throw new RingraftError('NOT_FOUND', `JetStream has no stream ${this.name}`);
-    const message = `JetStream refuses ${whole}: ${description}`;
+    const message = `JetStream refused ${whole}: ${description}`;
     throw new RingraftError(code >= 500 ? 'UNREACHABLE' : 'BAD_REQUEST', message, { fields: { apiCode } });
   }
 
@@ -109,10 +114,14 @@ export class Stream {
   async info(): Promise<JetStreamInfo> {
     const info = await this.call<JetStreamInfo>(`STREAM.INFO.${this.name}`, {});
     const createdMs = Date.parse(info.created);
-    if (Number.isNaN(createdMs)) throw new RingraftError('BAD_REQUEST', `stream ${this.name} has no time of creation`);
+    if (Number.isNaN(createdMs))
+      throw new RingraftError('BAD_REQUEST', `stream ${this.name} has no valid creation time`);
     this.createdMs ??= createdMs;
     if (createdMs === this.createdMs) return info;
-    throw new RingraftError('CONFLICT', `stream ${this.name} of JetStream was deleted and created again meanwhile`);
+    throw new RingraftError(
+      'CONFLICT',
+      `JetStream stream ${this.name} was deleted and recreated while it was being read`,
+    );
   }
 
   /** The next messages after a sequence. If there are none, it waits for up to `waitMs`. A read that fails, or that makes no progress, may be retried. */
@@ -269,7 +278,13 @@ export async function readNextPage(stream: JetStreamStream, after: number): Prom
       denial = error;
     }
   }
-  throw denial ?? new RingraftError('TIMEOUT', `JetStream sends nothing of ${stream.name} after revision ${after}`);
+  throw (
+    denial ??
+    new RingraftError(
+      'TIMEOUT',
+      `timed out waiting for messages of JetStream stream ${stream.name} after revision ${after}`,
+    )
+  );
 }
 
 export type StreamAddress = { readonly bucket: string; readonly domain: string | undefined };
@@ -280,8 +295,12 @@ export async function openJetStreamStream(
   { bucket, domain }: StreamAddress,
   timeoutMs: number,
 ): Promise<JetStreamStream> {
-  if (!/^[-\w]+$/.test(bucket)) throw new RingraftError('BAD_REQUEST', `no bucket of JetStream is called ${bucket}`);
+  if (!/^[-\w]+$/.test(bucket))
+    throw new RingraftError('BAD_REQUEST', `invalid JetStream bucket name ${JSON.stringify(bucket)}`);
   if (domain !== undefined && !/^[^\s.*>]+$/.test(domain))
-    throw new RingraftError('BAD_REQUEST', `a domain is one token of a subject, not ${JSON.stringify(domain)}`);
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `the JetStream domain must be a single subject token, not ${JSON.stringify(domain)}`,
+    );
   return new Stream(await connectNats(options, ['client']), `KV_${bucket}`, domain, timeoutMs);
 }

@@ -109,12 +109,12 @@ export class LeafLink implements LeafPort {
       if (connection.interest.has(inbox)) connection.publish(inbox, emptyBytes, 0, { replyTo });
       if (tests === quickTests) {
         const hint =
-          `it is in the account ${connection.info?.remote_account}, and must be in that of the nodes ` +
+          `it is in the account ${connection.info?.remote_account}, but must be in the account of the nodes ` +
           '(leafnodes.authorization.account), with permissions to publish to inboxes';
         this.note(
           arrivedAs === undefined
             ? `a test message on the leaf connection did not arrive: ${hint}`
-            : 'this nats-server does not deliver messages of a leaf connection under another subject',
+            : 'this nats-server cannot deliver messages from a leaf connection under another subject, which JetStream consumers require; use another version of nats-server',
         );
       }
       await pauseUnlessAborted(systemClock, tests < quickTests ? testEveryMs : retestMs, closing.signal);

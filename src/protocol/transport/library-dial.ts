@@ -123,7 +123,8 @@ class LibraryAttempt implements DialProgress {
   private onGreeting(bytes: Buffer): void {
     if (this.isGreeted) return;
     this.greeting += bytes.toString('latin1');
-    if (this.greeting.length > maxGreetingBytes) this.socket?.destroy(new NotNatsError('the greeting is too long'));
+    if (this.greeting.length > maxGreetingBytes)
+      this.socket?.destroy(new NotNatsError('the INFO message of the server is too long'));
     const [, json = '', error] = /^INFO (.*)\r\n(?:-ERR (.*)\r\n)?/i.exec(this.greeting) ?? [];
     const info = parseInfo(json);
     if (info === undefined) return;
@@ -165,7 +166,7 @@ class LibraryAttempt implements DialProgress {
     if (this.lacksTlsOptions) throw new Error("the server's name is not verified");
     if (this.target.wantsTls && !this.isProtected) {
       this.needsWireCode = true;
-      throw new Error('the connection may not be encrypted');
+      throw new Error('cannot verify that the connection is encrypted');
     }
     try {
       return this.target.login(nonce) as Auth;

@@ -101,7 +101,7 @@ export class LoginReloader<Config extends LoginConfig> {
       }
       return settingsIn(config);
     } catch (error) {
-      logger.error({ problem: messageOf(error) }, 'cannot reload the configuration: repair it, and reload again');
+      logger.error({ problem: messageOf(error) }, 'cannot reload the configuration: correct it, and reload again');
       return new Map();
     }
   }
@@ -123,7 +123,7 @@ export class LoginReloader<Config extends LoginConfig> {
     login.current = isRefused ? { ...login.current } : next;
     const problems = [...outcomes, ...leafOutcomes].flatMap((one) => (one.type === 'accepted' ? [] : [one.problem]));
     if (isRefused) {
-      logger.error({ login: path, problems }, 'cannot use the new credentials: repair them, and reload again');
+      logger.error({ login: path, problems }, 'cannot use the new credentials: correct them, and reload again');
     } else if (problems.length > 0) {
       logger.warn({ login: path, problems }, 'reloaded the credentials, but not every server has accepted them');
     } else logger.info({ login: path }, 'reloaded the credentials');

@@ -38,7 +38,7 @@ const inboxBytes = 11;
 
 /** The server would take the next field of the control line for the subject. */
 function checkSubject(subject: string): void {
-  if (!subject) throw new RingraftError('BAD_REQUEST', 'the subject is empty');
+  if (!subject) throw new RingraftError('BAD_REQUEST', 'the subject must not be empty');
 }
 
 export type BusLane = Pick<
@@ -175,7 +175,7 @@ export class NatsBus implements Bus {
 
   private refuseTooLarge(bytes: number, kind: string): void {
     if (bytes <= this.formerLimit.bytes && performance.now() < this.formerLimit.untilMs) return;
-    const what = `a message of ${bytes} bytes${kind}; NATS takes ${this.maxPayloadBytes} (its max_payload)`;
+    const what = `a message of ${bytes} bytes${kind} exceeds the NATS max_payload of ${this.maxPayloadBytes}`;
     throw new RingraftError('TOO_LARGE', what);
   }
 
@@ -225,9 +225,10 @@ export async function connectWith(
 ): Promise<Bus> {
   const wrong = wrongNatsOption(options);
   if (wrong !== undefined) throw wrong;
-  if (options.servers.length === 0) throw new RingraftError('CONFIG', 'no NATS server was named');
+  if (options.servers.length === 0)
+    throw new RingraftError('CONFIG', 'no NATS server specified; the list of servers is empty');
   for (const reason of options.servers.map(whyNotNatsAddress)) {
-    if (reason !== undefined) warnOnce(`${reason}. This address is tried over TCP`);
+    if (reason !== undefined) warnOnce(`${reason}. Trying this address over TCP instead`);
   }
   const bus = new NatsBus(
     wanted,

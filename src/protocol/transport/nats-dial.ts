@@ -68,7 +68,7 @@ function readSecret(path: string): Buffer {
  */
 function seedIn(text: Secret, path: string | undefined): Buffer {
   const seed = seedLine.exec(textOfSecret(text))?.[0];
-  if (seed === undefined) throw new RingraftError('CONFIG', `${path} holds no seed of an nkey user`);
+  if (seed === undefined) throw new RingraftError('CONFIG', `${path} contains no nkey user seed`);
   return Buffer.from(seed);
 }
 

@@ -15,11 +15,11 @@ export function formatHeaders(headers: BusHeaders | undefined, status: MessageSt
   let lines = '';
   for (const name in headers) {
     const value = headers[name] as string;
-    assert(!notInName.test(name) && !lineBreak.test(value), 'a header has a valid name and a value of one line');
+    assert(!notInName.test(name) && !lineBreak.test(value), 'a header must have a valid name and a single-line value');
     lines += `${name}: ${value.trim()}\r\n`;
   }
   if (status === undefined) return lines === '' ? '' : `${version}\r\n${lines}\r\n`;
-  assert(!lineBreak.test(status.description), 'a status is one line');
+  assert(!lineBreak.test(status.description), 'a status must be a single line');
   return `${version} ${status.code} ${status.description}\r\n${lines}\r\n`;
 }
 

@@ -266,7 +266,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
     this.events.connectionChanged(this.name, false);
     if (error instanceof Error && !('syscall' in error)) {
       const code = isLoginRefusal(error.message) ? 'DENIED' : 'UNREACHABLE';
-      this.report(code, `NATS has ended the connection: ${error.message}`);
+      this.report(code, `NATS closed the connection: ${error.message}`);
     }
     if (next === undefined) void this.dialOn();
     else {

@@ -100,14 +100,14 @@ const sharedOptions = knownOptions({
 
 export function wrongInboxPrefix(prefix: string | undefined): RingraftError | undefined {
   if (!prefix?.split('.').some((token) => token === '*' || token === '>' || /\s/.test(token))) return undefined;
-  return new RingraftError('BAD_REQUEST', 'the option inboxPrefix must have no wildcard and no white space');
+  return new RingraftError('BAD_REQUEST', 'the option inboxPrefix must not contain wildcards or whitespace');
 }
 
 export function wrongNatsOption(options: NatsOptions): RingraftError | undefined {
   const isShared = object.accepts(options) && 'cluster' in options;
   const wrong = wrongOption(options, isShared ? sharedOptions : natsOptions);
   if (wrong !== undefined) return wrong;
-  if (options.servers === undefined) return new RingraftError('BAD_REQUEST', 'the option servers is missing');
+  if (options.servers === undefined) return new RingraftError('BAD_REQUEST', 'the option servers is required');
   const wrongPrefix = wrongInboxPrefix(options.inboxPrefix);
   if (wrongPrefix !== undefined) return wrongPrefix;
   if (!object.accepts(options.tls)) return wrongSecret(options);

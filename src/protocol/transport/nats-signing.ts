@@ -39,7 +39,7 @@ function checksumOf(bytes: Buffer): number {
 }
 
 function decodeSeed(text: string): { readonly role: number; readonly key: Buffer } {
-  if (!seedPattern.test(text)) throw new Error('this is not the seed of an nkey');
+  if (!seedPattern.test(text)) throw new Error('invalid nkey seed');
   const digits = Array.from(text, (letter) => alphabet.indexOf(letter));
   const bytes = Buffer.from(regrouped(digits, 5, 8));
   const content = bytes.subarray(0, -2);
@@ -68,6 +68,6 @@ export function signWithSeed(seed: Buffer, nonce: string | undefined): object {
 export function signWithCredentials(file: Buffer, nonce: string | undefined): object {
   const blocks = file.toString().matchAll(/-{3}[^\n]*-{3}\r?\n\s*(\S+)\s*\n\s*-{3}[^\n]*-{3}/g);
   const [jwt, seed] = Array.from(blocks, ([, content]) => content);
-  if (seed === undefined) throw new Error('these credentials have no JWT and seed');
+  if (seed === undefined) throw new Error('the credentials must contain a JWT and an nkey seed');
   return { jwt, ...signWithSeed(Buffer.from(seed), nonce) };
 }

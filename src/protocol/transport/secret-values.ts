@@ -16,7 +16,7 @@ export const seedLine = /(?<=^[ \t]*)S[A-Z2-7]+(?=[ \t]*$)/m;
 const pem = { form: /-----BEGIN /, is: 'PEM text' };
 const contents = {
   credentials: { form: /BEGIN NATS USER JWT/, is: 'the text of a NATS credentials file' },
-  nkeySeed: { form: seedLine, is: 'the seed of an nkey user' },
+  nkeySeed: { form: seedLine, is: 'an nkey user seed' },
   ca: pem,
   cert: pem,
   key: pem,
@@ -34,12 +34,12 @@ export function wrongSecret(options: Readonly<Record<string, unknown>>, where = 
     const [value, path] = [options[name] as Secret | undefined, options[`${name}File`]];
     const option = where + name;
     const wrong = (message: string) => new RingraftError('BAD_REQUEST', message, { fields: { option } });
-    if (value !== undefined && path !== undefined) return wrong(`${option} and ${option}File exclude each other`);
+    if (value !== undefined && path !== undefined) return wrong(`${option} cannot be combined with ${option}File`);
     if (typeof path === 'string' && contentsInPath.test(path)) {
-      return wrong(`${option}File is a path, but has the contents of a file: give them as ${option}`);
+      return wrong(`${option}File must be a path, but has the contents of a file; pass the contents as ${option}`);
     }
     if (value !== undefined && !form.test(textOfSecret(value))) {
-      return wrong(`${option} is not ${is}; a path goes into ${option}File`);
+      return wrong(`${option} must be ${is}; pass a path as ${option}File`);
     }
   }
   // Only one key can sign the login. Two files are accepted, as in release 0.2, where the seed wins.
@@ -47,7 +47,7 @@ export function wrongSecret(options: Readonly<Record<string, unknown>>, where = 
     [name, `${name}File`].find((option) => options[option] !== undefined),
   );
   if (!credentials || !seed || (options.credentials ?? options.nkeySeed) === undefined) return undefined;
-  return new RingraftError('BAD_REQUEST', `${credentials} and ${seed} exclude each other`, {
+  return new RingraftError('BAD_REQUEST', `${credentials} cannot be combined with ${seed}`, {
     fields: { option: seed },
   });
 }

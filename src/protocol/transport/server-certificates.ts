@@ -23,7 +23,9 @@ function greetingOf(socket: Socket): Promise<string> {
       socket.off('data', hear);
       resolve(greeting);
     };
-    socket.on('data', hear).once('close', () => reject(new Error('the server sent no greeting')));
+    socket
+      .on('data', hear)
+      .once('close', () => reject(new Error('the server closed the connection without sending INFO')));
   });
 }
 

@@ -29,7 +29,7 @@ const retry = { firstMs: 50, factor: 1.5, maxMs: 30_000 };
 /** The time for the other servers to learn of the subscriptions that replace those of a former connection. */
 const overlapMs = 100;
 const noServer =
-  "no leaf connection stands behind the receiver's nats-server: if this lasts, jetstreamLeafServers must name that server or, " +
+  "the standby has no leaf connection to the receiver's nats-server: if this persists, jetstreamLeafServers must name that server or, " +
   'from nats-server 2.10.23 on, another of its cluster';
 
 type Link = {
@@ -39,7 +39,7 @@ type Link = {
 };
 
 function whyDenied({ info, defaultSubjects }: Link, { subject }: QueueMember): string | undefined {
-  if (!permits(subject, info.import)) return `NATS refuses the leaf connection the subscription to ${subject}`;
+  if (!permits(subject, info.import)) return `NATS does not permit the leaf connection to subscribe to ${subject}`;
   if (!isJetStreamDefault(subject) || defaultSubjects === 'delivered') return undefined;
   if (defaultSubjects !== 'denied') return `the leaf connection is being tested for ${subject}`;
   return `NATS does not send ${subject} to leaf connections: set default_js_domain: { "${info.remote_account}": "" }`;

@@ -39,7 +39,7 @@ async function roundTrip(queues: LeafQueues, bus: Bus): Promise<boolean> {
 export async function testStandby(queues: LeafQueues, bus: Bus, isBehindBus: boolean): Promise<string | undefined> {
   const info = queues.connection.info as ServerInfo;
   if (queues.connection.interest.has(gatewayReplies)) {
-    return 'NATS has gateways, and gives a standby a share of the messages from other clusters';
+    return 'NATS has gateways, so a standby would receive a share of the requests from other NATS clusters';
   }
   // `allow_responses` does not cover a request that arrived on another connection.
   if (!permits('_INBOX.>', info.export)) return "a standby cannot respond: let the nodes' login publish to _INBOX.>";

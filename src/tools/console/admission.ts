@@ -34,9 +34,10 @@ const isSame = (given: string, token: string): boolean => timingSafeEqual(digest
 const refused = (text: string): Refusal => ({ status: 403, text });
 
 export function admit({ url = '', host = '', origin }: RequestHead, token: string): Admitted | Refusal {
-  if (!localHost.test(host)) return refused('the console answers to 127.0.0.1 and localhost only');
-  if (origin !== undefined && origin !== `http://${host}`) return refused('another page may not ask the console');
+  if (!localHost.test(host)) return refused('the console accepts requests only for the hosts 127.0.0.1 and localhost');
+  if (origin !== undefined && origin !== `http://${host}`)
+    return refused('the console does not accept cross-origin requests');
   const [, given = '', path = '/', query] = /^\/([^/?]*)(\/[^?]*)?(?:\?(.*))?$/.exec(url) ?? [];
-  if (!isSame(given, token)) return refused('open the address that `kvctl ui` printed: it has a token in it');
+  if (!isSame(given, token)) return refused('missing or invalid token: open the full address that `kvctl ui` printed');
   return { path: path.slice(1), query: new URLSearchParams(query) };
 }

@@ -12,17 +12,18 @@ type Fields = Readonly<Record<string, unknown>>;
 export async function readFields(request: IncomingMessage): Promise<Fields> {
   // A cross-site HTML form cannot send this content type, which prevents CSRF.
   if (!/^application\/json\b/.test(request.headers['content-type'] ?? '')) {
-    throw new RingraftError('BAD_REQUEST', 'an order comes as application/json');
+    throw new RingraftError('BAD_REQUEST', 'the request must have the content type application/json');
   }
   const parts: Buffer[] = [];
   let bytes = 0;
   for await (const part of request as AsyncIterable<Buffer>) {
     bytes += part.length;
-    if (bytes > maxBodyBytes) throw new RingraftError('TOO_LARGE', `an order has at most ${maxBodyBytes} bytes`);
+    if (bytes > maxBodyBytes)
+      throw new RingraftError('TOO_LARGE', `the request body must not exceed ${maxBodyBytes} bytes`);
     parts.push(part);
   }
   const body = Buffer.concat(parts);
-  if (!isUtf8(body)) throw new RingraftError('BAD_REQUEST', 'an order is JSON in UTF-8');
+  if (!isUtf8(body)) throw new RingraftError('BAD_REQUEST', 'the request body must be valid UTF-8');
   const text = body.toString();
   const fields = objectIn(text);
   const repeated = repeatedField(text);
@@ -37,7 +38,7 @@ function objectIn(text: string): Fields {
   } catch {
     // The error is thrown below.
   }
-  throw new RingraftError('BAD_REQUEST', 'an order is a JSON object');
+  throw new RingraftError('BAD_REQUEST', 'the request body must be a JSON object');
 }
 
 export function sendJson(response: ServerResponse, status: number, answer: object): void {

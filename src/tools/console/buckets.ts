@@ -16,7 +16,7 @@ export async function describeBucket(
 ): Promise<BucketDetail> {
   const { map } = await client.map(timeoutMs);
   const bucket = liveBucket(map.buckets, query.bucket);
-  if (bucket === undefined) throw new RingraftError('NOT_FOUND', `there is no bucket ${query.bucket}`);
+  if (bucket === undefined) throw new RingraftError('NOT_FOUND', `bucket ${query.bucket} not found`);
   const ids = bucket.indexes === undefined ? [] : map.nodes.map(({ id }) => id);
   const indexes = indexProgress(bucket, map, await survey(client, ids, nodeTimeoutMs));
   return { settings: shownSettings(bucket), indexes };
@@ -35,7 +35,7 @@ export async function configureBucket(
   { bucket: name, typed, ...texts }: AdminCommands['configure-bucket'],
 ): Promise<object> {
   const settings = parseSettings(texts);
-  if (Object.keys(settings).length === 0) throw new RingraftError('BAD_REQUEST', 'no setting is given');
+  if (Object.keys(settings).length === 0) throw new RingraftError('BAD_REQUEST', 'at least one setting is required');
   if (typed === undefined) {
     const { map } = await client.map(timeoutMs);
     const loss = lossOf((await fetchBucket(client, map.cluster, name, timeoutMs)).bucket, settings);
@@ -54,7 +54,11 @@ export async function createIndex(
     ? await createUniqueIndex(client, { name, index, on }, { clock, signal: closing, timeoutMs })
     : await runBucketCommand(client, { op: 'createIndex', name, index, on }, timeoutMs);
   if (made === undefined)
-    throw new RingraftError('CLOSED', `the console ended before index ${index} was unique`, { happened: 'unknown' });
+    throw new RingraftError(
+      'CLOSED',
+      `the console stopped before index ${index} was verified as unique; create the index again`,
+      { happened: 'unknown' },
+    );
   return { epoch: made.epoch };
 }
 

@@ -160,7 +160,7 @@ function findingsOf(seen: Seen, health: ClusterHealth, words: FormatFinding): re
   const told = [...recovery, ...judgeReplicas(health), ...found].map(
     (one): Finding => ({ severity: one.severity, text: words(one) }),
   );
-  if (view === undefined) told.unshift({ severity: 'problem', text: 'nobody manages the cluster at the moment' });
+  if (view === undefined) told.unshift({ severity: 'problem', text: 'the cluster has no manager at the moment' });
   // Remove duplicates, because several checks may report the same finding.
   return told.filter(({ text }, at) => told.findIndex((other) => other.text === text) === at);
 }

@@ -43,8 +43,8 @@ function checkFields(fields: Fields, ...descriptions: readonly RequestDescriptio
 
 function checkOneOf(fields: Fields, names: readonly string[]): void {
   const [first, second] = names.filter((name) => fields[name] !== undefined);
-  if (first === undefined) throw wrongField(names[0] ?? '', `${names.join(' or ')} is missing`);
-  if (second !== undefined) throw wrongField(second, `${first} and ${second} exclude each other`);
+  if (first === undefined) throw wrongField(names[0] ?? '', `${names.join(' or ')} is required`);
+  if (second !== undefined) throw wrongField(second, `${first} cannot be combined with ${second}`);
 }
 
 export function checkedQuery<Path extends keyof Queries>(path: Path, query: URLSearchParams): Queries[Path] {
@@ -62,7 +62,10 @@ export function checkedOrder<Path extends keyof AdminCommands>(
 ): AdminCommands[Path] {
   const [stray] = query.keys();
   if (stray !== undefined) {
-    throw wrongField(stray, `${JSON.stringify(stray.slice(0, 80))} is in the query: a POST has its fields in the body`);
+    throw wrongField(
+      stray,
+      `${JSON.stringify(stray.slice(0, 80))} must be in the body of a POST request, not in the query`,
+    );
   }
   if (path === 'merge') {
     // `op` decides which other fields there are.
@@ -76,5 +79,5 @@ export function checkedOrder<Path extends keyof AdminCommands>(
 
 /** Checks the confirmation of an irreversible request: the user must have typed the name of its target. */
 export function checkTyped(typed: string, name: string): void {
-  if (typed !== name) throw wrongField('typed', `type ${JSON.stringify(name)} to say that you mean it`);
+  if (typed !== name) throw wrongField('typed', `type ${JSON.stringify(name)} to confirm`);
 }

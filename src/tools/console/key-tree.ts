@@ -55,7 +55,7 @@ export async function listFolder(
 ): Promise<TreePage> {
   const { bucket, folder, separators = '/.:' } = query;
   if (folder !== undefined && query.prefix !== undefined)
-    throw wrongField('folder', 'prefix and folder exclude each other');
+    throw wrongField('folder', 'prefix cannot be combined with folder');
   const prefix = folder === undefined ? Buffer.from(query.prefix ?? '') : keyOf(folder);
   const entries: TreeEntry[] = [];
   let from = query.from === undefined ? emptyBytes : keyOf(query.from);

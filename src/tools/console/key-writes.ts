@@ -22,7 +22,7 @@ async function conditionOf(
   { bucket, revision, context }: Write | AdminCommands['delete'],
 ): Promise<WriteOptions> {
   if (typeof context === 'string') {
-    if (revision) throw wrongField('revision', 'revision and context exclude each other');
+    if (revision) throw wrongField('revision', 'revision cannot be combined with context');
     return { context };
   }
   // The bucket may have been recreated with another mode since the console last fetched the map.
@@ -32,14 +32,14 @@ async function conditionOf(
     if (revision) throw wrongField('revision', `bucket ${bucket} is leaderless: its keys have no revision`);
     return {};
   }
-  if (revision === undefined) throw wrongField('revision', 'revision is missing');
+  if (revision === undefined) throw wrongField('revision', 'revision is required');
   return revision === 0 ? { ifAbsent: true } : { ifRevision: revision };
 }
 
 /** Derives the TTL from the duration `ttl` or from `expiresAtMs`. With neither, the bucket's default applies. */
 function ttlOf({ ttl = '', expiresAtMs = null }: Write, wallMs: number): WriteOptions {
   if (ttl.trim() === '') return expiresAtMs === null ? {} : { ttlMs: Math.max(1, expiresAtMs - wallMs) };
-  if (expiresAtMs !== null) throw wrongField('expiresAtMs', 'ttl and expiresAtMs exclude each other');
+  if (expiresAtMs !== null) throw wrongField('expiresAtMs', 'ttl cannot be combined with expiresAtMs');
   return { ttlMs: parseDuration(ttl) };
 }
 
@@ -91,7 +91,8 @@ export async function putBack(parts: ConsoleParts, fields: AdminCommands['put-ba
   const { bucket, from } = fields;
   const key = keyIn(fields);
   const found = await client.get(bucket, key, { revision: from, timeoutMs });
-  if (found === undefined) throw new RingraftError('NOT_FOUND', `revision ${from} is not kept any more`);
+  if (found === undefined)
+    throw new RingraftError('NOT_FOUND', `revision ${from} is no longer in the history of the key`);
   const options = await optionsOf(parts, fields, key);
   const { revision } = await client.put(bucket, key, found.value, options);
   return { id: key.toString('base64url'), revision };

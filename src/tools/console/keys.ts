@@ -44,7 +44,7 @@ async function find(
   const { revision } = query;
   const asked = { timeoutMs, ...(revision !== undefined && { revision: Number(revision) }) };
   const found = await client.get(query.bucket, key, asked);
-  if (found === undefined) throw new RingraftError('NOT_FOUND', `there is no key ${keyName(key)} any more`);
+  if (found === undefined) throw new RingraftError('NOT_FOUND', `key ${keyName(key)} no longer exists`);
   return { ...found, key };
 }
 
@@ -68,7 +68,7 @@ export async function sendFile(parts: ConsoleParts, query: Queries['file'], resp
   const { key, value, siblings } = await find(parts, query);
   const bytes = (siblings ?? [value])[Number(query.value ?? 0)];
   if (bytes === undefined)
-    throw new RingraftError('NOT_FOUND', `key ${keyName(key)} has no value ${query.value} any more`);
+    throw new RingraftError('NOT_FOUND', `key ${keyName(key)} no longer has sibling ${query.value}`);
   const name = keyName(key)
     .replace(/[^\w.-]+/g, '-')
     .slice(-80);

@@ -60,7 +60,7 @@ export async function listLeases(parts: ConsoleParts, { bucket, text = '' }: Que
     ...{ lockCount: locks.size, leaseCount: others.length, total: all.length },
     warnings: [
       ...(silent.length > 0 ? [`No response from ${silent.join(', ')}: leases may be missing.`] : []),
-      ...(isCut ? ['A node has more leases than it can list.'] : []),
+      ...(isCut ? ['The list is incomplete: a node has too many leases to list them all.'] : []),
     ],
   };
 }

@@ -27,6 +27,10 @@ export function readPageFiles(): ReadonlyMap<string, PageFile> {
       ]),
     );
   } catch (cause) {
-    throw new RingraftError('CONFIG', `the pages of the console are not in ${directory}: were they built?`, { cause });
+    throw new RingraftError(
+      'CONFIG',
+      `cannot read the console's pages in ${directory}; reinstall or rebuild the package`,
+      { cause },
+    );
   }
 }

@@ -50,7 +50,7 @@ async function listen(server: ReturnType<typeof createServer>, port: number): Pr
     await once(server, 'listening');
   } catch (cause) {
     const { code = '' } = cause as NodeJS.ErrnoException;
-    const why = code === 'EADDRINUSE' ? 'another program has it' : code;
+    const why = code === 'EADDRINUSE' ? 'it is already in use; choose another with --port' : code;
     throw new RingraftError('CONFIG', `cannot listen on port ${port}: ${why}`, { cause });
   }
 }
@@ -69,14 +69,16 @@ export async function startConsole(parts: ConsoleParts, port: number): Promise<R
     if (method === 'POST' && isOrder(path)) {
       await answerOrder(allParts, path, { query, request, response });
     } else if (method !== 'GET') {
-      sendJson(response, 405, { error: { code: 'BAD_REQUEST', message: `no ${method} here`, happened: 'no' } });
+      sendJson(response, 405, {
+        error: { code: 'BAD_REQUEST', message: `method ${method} is not allowed for this path`, happened: 'no' },
+      });
     } else if (page !== undefined) {
       response.writeHead(200, { 'content-type': page.type });
       response.end(page.bytes);
     } else if (isQuery(path)) {
       await answerQuery(allParts, path, { query, request, response });
     } else {
-      throw new RingraftError('NOT_FOUND', `the console has no ${path}`);
+      throw new RingraftError('NOT_FOUND', `path not found: /${path}`);
     }
   }
 

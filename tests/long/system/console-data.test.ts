@@ -176,7 +176,7 @@ async function test(): Promise<void> {
       await page.evaluate(`Date.now = () => ${Date.now() + 101 * hourMs}; undefined`);
     });
     await page.getByText('This key has expired').waitFor();
-    await page.getByLabel('Time to live').fill('2h');
+    await page.getByLabel('TTL').fill('2h');
     await saveMine();
     t.ok(Number(await expiry()) < Date.now() + 3 * hourMs, 'the key has the new TTL');
     await client.delete('ordered', 'session');
@@ -184,7 +184,7 @@ async function test(): Promise<void> {
 
   await t.test('a bucket is counted, configured and indexed, and searched by the index', async (t) => {
     await open('#buckets');
-    await page.getByLabel('Name of a new bucket').fill('events');
+    await page.getByLabel('Bucket name').fill('events');
     await page.getByRole('checkbox', { name: 'ordered' }).check();
     await button(page, 'Create').click();
     await page.getByRole('row', { name: /^events ?ordered .* 0 0 bytes/ }).waitFor();
@@ -203,8 +203,8 @@ async function test(): Promise<void> {
     await button(page, 'Apply').click();
     await page.getByText('Saved').waitFor();
     t.match(await cluster.output('bucket', 'config', 'ordered'), /^ttl +36h$[\s\S]*^history +2$/m);
-    await page.getByLabel('Name of a new index').fill('age');
-    await page.getByLabel('Its path').fill('$.age');
+    await page.getByLabel('Index name').fill('age');
+    await page.getByLabel('Index path').fill('$.age');
     await page.getByLabel('unique').check();
     await button(page, 'Create index').click();
     await page.getByRole('row', { name: 'age $.age yes ready' }).waitFor();

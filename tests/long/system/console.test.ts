@@ -79,7 +79,7 @@ async function test(): Promise<void> {
       .waitFor();
     t.equal(await page.getByRole('row').count(), 5);
     await page.getByRole('slider').press('ArrowRight');
-    const isHandedOver = page.getByText('takes over again when it is well');
+    const isHandedOver = page.getByText('takes over again when it is healthy');
     while (!(await isHandedOver.isVisible())) {
       // A busy cluster may refuse, and a user would then retry.
       await page.getByRole('button', { name: 'Make leader' }).first().click();
@@ -126,7 +126,7 @@ async function test(): Promise<void> {
     await page.getByRole('link', { name: 'theme' }).click();
     await page.getByRole('button', { name: 'Versions' }).click();
     await page.getByRole('button', { name: 'light' }).click();
-    await page.getByRole('button', { name: 'Put it back' }).click();
+    await page.getByRole('button', { name: 'Restore this version' }).click();
     await page.getByRole('link', { name: 'theme light' }).waitFor();
     t.equal(await kvctl('get', '-b', 'kept', 'theme'), 'light');
     await page.close();
@@ -135,7 +135,7 @@ async function test(): Promise<void> {
   await t.test('bytes are edited as hex, and what is too long to show is replaced by a file', async (t) => {
     const page = await open('#keys?new=yes');
     await page.getByLabel('Key', { exact: true }).fill('bytes');
-    await page.getByLabel('Written as').selectOption('Hex');
+    await page.getByLabel('Input format').selectOption('Hex');
     await page.getByLabel('Value').fill('00 ff');
     await page.getByRole('button', { name: 'Save' }).click();
     await page.getByText('2 bytes').waitFor();
@@ -145,9 +145,9 @@ async function test(): Promise<void> {
       await page.getByLabel('Value').setInputFiles({ name: 'file', mimeType: 'application/octet-stream', buffer });
       await page.getByRole('button', { name: 'Save' }).click();
     };
-    await page.getByLabel('Written as').selectOption('A file');
+    await page.getByLabel('Input format').selectOption('A file');
     await replace(Buffer.alloc(100_000, 'long '));
-    await page.getByText('This is the beginning of 100 kB').waitFor();
+    await page.getByText('Only the beginning of this value (100 kB) is shown').waitFor();
     await page.getByRole('button', { name: 'Replace' }).click();
     await replace(Buffer.from('short'));
     await page.locator('pre', { hasText: /^short$/ }).waitFor();
@@ -163,7 +163,7 @@ async function test(): Promise<void> {
     await page.getByLabel('Kind').selectOption('counter');
     await page.getByLabel('Count').fill('2');
     await page.getByRole('button', { name: 'Add', exact: true }).click();
-    await page.getByRole('button', { name: 'Take away' }).click();
+    await page.getByRole('button', { name: 'Subtract' }).click();
     await page.locator('.total', { hasText: /^1$/ }).waitFor();
     await page.getByRole('button', { name: 'Remove city' }).click();
     await page.getByRole('button', { name: 'Remove city' }).waitFor({ state: 'detached' });

@@ -58,7 +58,7 @@ async function request(nats: NatsConnection, subject: string, body: Uint8Array |
   for (;;) {
     const response = await nats.request(subject, body, { headers: sent, timeout: 2 * hangTimeoutMs });
     // A node retries a snapshot only briefly, which may not be enough on a slow machine.
-    if (!/^(BUSY|TIMEOUT|NO_LEADER): no snapshot was taken/.test(response.headers?.get('Nats-Service-Error') ?? '')) {
+    if (!/^(BUSY|TIMEOUT|NO_LEADER): cannot take a snapshot/.test(response.headers?.get('Nats-Service-Error') ?? '')) {
       return response;
     }
   }

@@ -22,7 +22,7 @@ export const requestCases: LimitCases = {
   'request message': {
     async run(p) {
       const put = () => p.node.client.put(p.bucket, 'k', Buffer.alloc(p.stated(1) * mebibyte));
-      await p.refused('TOO_LARGE', /carries at most/, put);
+      await p.refused('TOO_LARGE', /the limit with this NATS server is/, put);
     },
   },
   'response message': {

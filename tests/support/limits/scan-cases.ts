@@ -91,7 +91,7 @@ export const scanCases: LimitCases = {
       for (const max = p.stated(4); ids.length < max; ) {
         // On a slow machine the limit on pauses may come first.
         const { body, error } = await p.node.ask(...request);
-        if (error?.message.startsWith('no snapshot was taken') !== true)
+        if (error?.message.startsWith('cannot take a snapshot') !== true)
           ids.push(JSON.parse(body.toString()).snapshotId);
       }
       await p.refused('BUSY', /the bucket has reached the limit of 4 open read snapshots/, request);

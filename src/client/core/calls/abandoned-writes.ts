@@ -23,7 +23,9 @@ export class AbandonedWrites {
       sequences.set(key, sequence);
     }
     if (sequences.size <= maxAbandonedKeys) return;
-    warnOnce(`writes of over ${maxAbandonedKeys} keys have an unknown outcome; the oldest are no longer fenced`);
+    warnOnce(
+      `writes to more than ${maxAbandonedKeys} keys have an unknown outcome, so the oldest of them could still overwrite a later write to the same key; check the cluster's health`,
+    );
     for (const key of [...sequences.keys()].slice(0, maxAbandonedKeys / 10)) sequences.delete(key);
   }
 

@@ -4,7 +4,7 @@ import { addAbortListener, removeAbortListener } from '../abort-listeners.js';
 import type { Call } from './call.js';
 
 export const abortedError = (signal: AbortSignal, happened: Happened): RingraftError =>
-  new RingraftError('CLOSED', 'the caller gave up: the signal was aborted', { happened, cause: signal.reason });
+  new RingraftError('CLOSED', 'the call was cancelled by its abort signal', { happened, cause: signal.reason });
 
 /** The calls of each signal, which are aborted together. */
 export class SignalListeners {

@@ -261,7 +261,10 @@ export class CallScheduler implements CallOwner {
     const time = `${Math.round(timeoutMs)} ms`;
     if (!this.deps.isConnected()) return new RingraftError('UNREACHABLE', `not connected to NATS for ${time}`);
     const cause = state === CallState.Queued ? 'an earlier call on its key' : 'other calls';
-    return new RingraftError('TIMEOUT', `the call never left this client: it waited ${time} for ${cause}`);
+    return new RingraftError(
+      'TIMEOUT',
+      `the call timed out before it was sent: it waited ${time} for ${cause}; reduce concurrency or raise the timeout`,
+    );
   }
 
   private abort(signal: AbortSignal, calls: readonly Call[]): void {

@@ -28,8 +28,8 @@ const { flag, text, textOrBytes, anything, unused } = optionKinds;
 
 const wholeNumber = (is: string, min: number) =>
   optionKind<number>(is, (value) => Number.isSafeInteger(value) && (value as number) >= min);
-const revision = wholeNumber('a whole number from 0', 0);
-const amount = wholeNumber('a whole number within 2^53', Number.MIN_SAFE_INTEGER);
+const revision = wholeNumber('a non-negative integer', 0);
+const amount = wholeNumber('an integer between -2^53 and 2^53', Number.MIN_SAFE_INTEGER);
 const list = optionKind<readonly unknown[]>('a list', Array.isArray);
 
 const keyFields = {
@@ -55,7 +55,7 @@ export const comparisonFields = {
  * nothing.
  */
 const conditions = { ifAbsent: orNull(flag), ifRevision: revision, ifValue: textOrBytes };
-const written = { ...keyFields, ...conditions, ttlMs: wholeNumber('a whole number of milliseconds from 1', 1) };
+const written = { ...keyFields, ...conditions, ttlMs: wholeNumber('a positive integer (milliseconds)', 1) };
 const modified = { ...written, keepTtl: orNull(flag) };
 
 /** The fields of each operation besides `op`. */
@@ -86,7 +86,7 @@ const unsupported = refused('is not supported inside a transaction');
 export const singleKeyOptions: OptionDescription = {
   ...kindsOfAll(['lease', 'leaseRevision', 'field'], unsupported),
   purge: { ...unsupported, accepts: (value) => value === false },
-  requestId: refused('is an option of the whole transaction'),
+  requestId: refused('must be set on the transaction, not on one of its operations'),
   ...ignoredBy('an operation of a transaction', [...deadlineOptions, ...readLevelOptions]),
 };
 
@@ -114,8 +114,8 @@ export const unusedInComparisons: OptionDescription = {
 const fields = (description: OptionDescription) => knownOptions(description, 'field');
 
 const knownRequest = fields({
-  ...Object.fromEntries([['then', refused('is called `do` here')]]),
-  requestId: refused('belongs into the options'),
+  ...Object.fromEntries([['then', refused('is not a field of a transaction: use `do`')]]),
+  requestId: refused('must be in the options, not in the request'),
   ...ignoredBy('a transaction, unless it is in the options', ['timeoutMs']),
   ...requestFields,
 });
@@ -127,7 +127,7 @@ const knownOperations = new Map(
     fields({
       ...singleKeyOptions,
       ...resultFields,
-      ...ignoredBy('an operation of a transaction: a condition is called ifRevision', ['revision']),
+      ...ignoredBy('an operation of a transaction; use ifRevision for a condition', ['revision']),
       // A program may read or delete keys with the objects that wrote them. The `value` of an `incr` is a mistake for `by`.
       ...ignoredBy(`${op} in a transaction`, op === 'incr' ? [] : ['value', 'by', 'ttlMs']),
       ...(op === 'get' && { value: unused }),
@@ -142,22 +142,23 @@ type Part = Readonly<Record<string, unknown>>;
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
 function checkGiven(part: Part, field: string): void {
-  if (part[field] === undefined) throw new RingraftError('BAD_REQUEST', `${field} is missing`, { fields: { field } });
+  if (part[field] === undefined) throw new RingraftError('BAD_REQUEST', `${field} is required`, { fields: { field } });
 }
 
 function checkComparison(part: Part): void {
   const { is = '=', revision, value, number } = part;
-  if (!comparisonFields.is.accepts(is)) throw badRequest(`a comparison is one of ${comparisonSigns.join(' ')}`);
+  if (!comparisonFields.is.accepts(is))
+    throw badRequest(`the comparison operator must be one of ${comparisonSigns.join(' ')}`);
   checkedOptions(part, knownComparison);
   const given = Number(revision !== undefined) + Number(value !== undefined) + Number(number !== undefined);
-  if (given !== 1) throw badRequest('a comparison has one of revision, value and number');
+  if (given !== 1) throw badRequest('a comparison requires exactly one of revision, value and number');
 }
 
 function checkOperation(part: Part): void {
   const { op, ifAbsent, ifRevision, ifValue } = part;
   const known = knownOperations.get(op as string);
   if (known === undefined) {
-    throw badRequest(`a transaction has ${[...knownOperations.keys()].join(', ')}, not ${described(op)}`);
+    throw badRequest(`op must be one of ${[...knownOperations.keys()].join(', ')}, not ${described(op)}`);
   }
   // Unless it came with the result of an earlier call, a `revision` is meant as a condition, and must not be ignored.
   const isFromResult = (): boolean => Object.keys(resultFields).some((field) => field in part);
@@ -189,7 +190,7 @@ function checkReceipt(part: Part): void {
 /** Runs `check`, and prefixes its error with the part of the request that is wrong. */
 function checkPart(part: unknown, check: (part: Part) => void, noun: string, number?: number): void {
   try {
-    if (!isRecord(part)) throw badRequest(`an object is expected, not ${described(part)}`);
+    if (!isRecord(part)) throw badRequest(`must be an object, not ${described(part)}`);
     check(part);
     checkGiven(part, 'key');
   } catch (error) {
@@ -211,13 +212,13 @@ export function checkTransaction(request: OptionsOf<typeof requestFields>, reque
   for (const { name, noun, check } of lists) {
     const parts = request[name] ?? [];
     if (parts.length > maxTransactionSteps) {
-      const message = `a transaction has at most ${maxTransactionSteps} ${noun}s, not ${parts.length}`;
+      const message = `a transaction can have at most ${maxTransactionSteps} ${noun}s, not ${parts.length}`;
       throw new RingraftError('TOO_LARGE', message);
     }
     for (let at = 0; at < parts.length; at++) checkPart(parts[at], check, noun, at + 1);
   }
   if (request.receipt === undefined) return;
   checkPart(request.receipt, checkReceipt, 'receipt');
-  if (requestId === undefined) throw badRequest('a transaction with a receipt needs a requestId');
-  if (request.else?.length) throw badRequest('a transaction with a receipt has no "else"');
+  if (requestId === undefined) throw badRequest('a transaction with a receipt requires a requestId');
+  if (request.else?.length) throw badRequest('a transaction with a receipt cannot have an "else" branch');
 }

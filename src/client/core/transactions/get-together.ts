@@ -59,7 +59,7 @@ async function readEach(reader: TogetherReader, keys: readonly Key[]): Promise<F
 async function readAtomically(reader: TogetherReader, keys: readonly Key[]): Promise<Found[]> {
   if (keys.length < 2) return readEach(reader, keys);
   if (keys.length > maxTransactionSteps) {
-    const found = `${keys.length} keys are missing or changing, and getTogether allows ${maxTransactionSteps}`;
+    const found = `${keys.length} keys are missing or changing, but getTogether allows at most ${maxTransactionSteps} such keys`;
     throw new RingraftError('TOO_LARGE', `${found}; read fewer keys, or use getMany or a snapshot scan`);
   }
   const { results } = await reader.transact({ do: keys.map((key) => ({ op: 'get', key })) });

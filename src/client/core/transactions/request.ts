@@ -137,7 +137,8 @@ function checkBranch(operations: readonly TransactionOperation[]): void {
   for (const operation of operations) {
     if (!isWrite(operation)) continue;
     const name = nameOf(operation);
-    if (written.has(name)) throw badRequest(`a transaction writes a key once: ${userKeyOf(operation.key)}`);
+    if (written.has(name))
+      throw badRequest(`a transaction cannot write the same key twice: ${userKeyOf(operation.key)}`);
     written.add(name);
   }
 }
@@ -152,7 +153,7 @@ export function knownTransaction(request: TransactionRequest, bucketOf: BucketOf
   if (request.receipt !== undefined) return withReceipt({ comparisons, thenDo, elseDo }, request.receipt, bucketOf);
   const all = [...thenDo, ...elseDo];
   const home = all.find(isWrite) ?? all[0] ?? comparisons[0];
-  if (home === undefined) throw badRequest('a transaction names a key at least');
+  if (home === undefined) throw badRequest('a transaction requires at least one comparison or operation');
   return { comparisons, thenDo, elseDo, home: { bucketId: home.bucketId, key: home.key } };
 }
 

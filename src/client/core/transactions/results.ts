@@ -66,7 +66,7 @@ export function errorOfOutcome(work: TransactionWork | undefined, outcome: Opera
   const { code, place, revision } = outcome;
   const which = work === undefined ? 'an operation' : `operation ${place + 1}, ${work.op} of ${keyBytes(work.key)}`;
   if (codeOf(code) === 'CONFLICT') {
-    const found = revision === 0 ? 'the key is not there' : `the key has revision ${revision}`;
+    const found = revision === 0 ? 'the key does not exist' : `the key has revision ${revision}`;
     return new ConflictError(`${which}: the condition does not hold: ${found}; nothing was changed`, revision);
   }
   const message = `${which}: ${refusalWords(code) ?? codeOf(code)}; nothing was changed`;
@@ -74,7 +74,9 @@ export function errorOfOutcome(work: TransactionWork | undefined, outcome: Opera
 }
 
 const ofAnother = (): RingraftError =>
-  new RingraftError('BAD_REQUEST', 'the request id was that of another transaction', { happened: 'no' });
+  new RingraftError('BAD_REQUEST', 'the request id was already used for a different transaction; use a new id', {
+    happened: 'no',
+  });
 
 /** Throws if an operation of the chosen branch was impossible. `digests` are those that the request was sent with. */
 export function transactionResultOf(
@@ -85,7 +87,8 @@ export function transactionResultOf(
   const { status, branch, outcomes, digest } = answer;
   if (status === TransactionStatus.Outdated) return { succeeded: false, results: [] };
   // The shard has recorded the outcome of a single write under this request id.
-  if (branch === Branch.None) throw new RingraftError('BAD_REQUEST', 'the request id was that of a single write');
+  if (branch === Branch.None)
+    throw new RingraftError('BAD_REQUEST', 'the request id was already used for a single write; use a new id');
   const succeeded = branch === Branch.Then;
   const own = succeeded ? digests?.thenDigest : digests?.elseDigest;
   if (digest?.length && own?.equals(digest.subarray(0, own.length)) === false) throw ofAnother();

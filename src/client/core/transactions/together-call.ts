@@ -35,7 +35,10 @@ export class TogetherCall extends Call {
     };
     const checkDeadline = (): void => {
       if (clock.nowMs() < this.deadlineMs) return;
-      throw new RingraftError('TIMEOUT', `the keys of getTogether kept changing for ${Math.round(this.timeoutMs)} ms`);
+      throw new RingraftError(
+        'TIMEOUT',
+        `getTogether timed out because its keys kept changing for ${Math.round(this.timeoutMs)} ms; retry, or use a snapshot scan`,
+      );
     };
     // As in `getMany`, each read has the whole timeout, less the time that this call has waited for its keys.
     const timeoutMs = Math.min(this.timeoutMs, Math.ceil(this.deadlineMs - this.admittedMs));

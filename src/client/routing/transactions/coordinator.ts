@@ -84,7 +84,7 @@ type Finished = {
 type RoundResult = TransactionAnswer | 'outOfOrder' | undefined;
 
 const locked = (): RingraftError =>
-  new RingraftError('BUSY', 'other transactions have the keys; nothing was changed', { happened: 'no' });
+  new RingraftError('BUSY', 'the keys are locked by other transactions; nothing was changed', { happened: 'no' });
 
 export class Coordinator {
   /** The attempts and turns that may still hold locks. */

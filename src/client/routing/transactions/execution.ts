@@ -18,7 +18,10 @@ export const isUnlookedForIn = ({ status, outcomes: [first] }: TransactionAnswer
   status === TransactionStatus.Impossible && first?.code === notUniqueCode && first.value.length === 0;
 
 export const notStarted = (): RingraftError =>
-  new RingraftError('TIMEOUT', 'the transaction waited behind others on its shards; raise its timeout');
+  new RingraftError(
+    'TIMEOUT',
+    'the transaction timed out waiting for other transactions on its shards; raise its timeout',
+  );
 
 /** Registers `wake`, and returns a function that unregisters it. It must not call `wake` itself. */
 export type Subscribe = (wake: () => void) => () => void;

@@ -15,7 +15,7 @@ const sliceMs = 200;
 /** The maximum time from the first outcome to the response. */
 const maxHoldMs = 500;
 
-const stoppedBefore = 'the node stopped before this transaction of the batch; send it again';
+const stoppedBefore = 'the node stopped before it ran this transaction of the batch; send it again';
 
 export class ForwardedBatch {
   private readonly members: BatchMember[] = [];

@@ -170,7 +170,10 @@ export class Transactions {
     const leftMs = (): number => {
       const left = deadlineMs - clock.nowMs();
       if (left > 0) return left;
-      throw new RingraftError('BUSY', 'the keys of the conditions change again and again; nothing was changed');
+      throw new RingraftError(
+        'BUSY',
+        'the keys in the conditions kept changing until the timeout; nothing was changed',
+      );
     };
     const { execution, member } = transaction;
     const read = async ({ bucketId, key }: KeyName) =>
@@ -219,7 +222,10 @@ export class Transactions {
       if (buckets.known(name)?.merging !== undefined) await buckets.renew();
       const known = buckets.known(name) ?? (await buckets.find(name));
       if (known.merging !== undefined) {
-        throw new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless: it has no transactions`);
+        throw new RingraftError(
+          'BAD_REQUEST',
+          `bucket ${name} is leaderless, and leaderless buckets do not support transactions`,
+        );
       }
       found.set(name, known);
     }

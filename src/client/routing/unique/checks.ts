@@ -257,7 +257,7 @@ const releases = (operation: TransactionOperation): boolean =>
 const notUnique = ({ name, on }: BucketIndex): RingraftError =>
   new RingraftError(
     'NOT_UNIQUE',
-    `another key has the same ${name} (${on}), which may exist once; nothing was changed`,
+    `another key has the same ${name} (${on}), which must be unique; nothing was changed`,
     {
       fields: { index: name },
     },

@@ -88,7 +88,7 @@ export class UniqueWrites {
   ): Promise<TransactionAnswer> {
     const { clock, random, maps, coordinator } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    let obstacle = 'others write the same values at the same time';
+    let obstacle = 'other clients are writing the same unique values concurrently';
     const leftMs = (): number => {
       const left = deadlineMs - clock.nowMs();
       if (left > 0) return left;
@@ -165,7 +165,7 @@ export class UniqueWrites {
   async write(operation: Operation, deadlineMs: number, commit?: Submit, scope?: CallScope): Promise<OperationResult> {
     const { kind, bucketId, lease, clientId, sequence } = operation;
     if (lease !== undefined) {
-      const message = 'a key that hangs on a lease brings in no value that may exist once: put it without the lease';
+      const message = 'a key attached to a lease cannot add a value to a unique index; put it without the lease';
       throw new RingraftError('BAD_REQUEST', message);
     }
     const identity = clientId.length === 0 ? undefined : { clientId, sequence };

@@ -30,14 +30,14 @@ const isEncoded = (text: string, encoding: 'base64' | 'base64url'): boolean => {
 
 /** A lone surrogate would be stored as U+FFFD. */
 const text = textThat('well-formed text', (value) => !/\p{Surrogate}/u.test(value));
-const name = textThat('text of one character or more', (value) => value !== '' && text.accepts(value));
+const name = textThat('non-empty text', (value) => value !== '' && text.accepts(value));
 const base64 = textThat('base64', (value) => isEncoded(value, 'base64'));
 /** The bytes of a key, encoded like `KeyRow.id`. */
 const keyId = textThat('a key in base64url', (value) => value !== '' && isEncoded(value, 'base64url'));
-const digits = textThat('a whole number from 0 on', (value) => /^\d+$/.test(value) && Number.isSafeInteger(+value));
+const digits = textThat('a non-negative integer', (value) => /^\d+$/.test(value) && Number.isSafeInteger(+value));
 const separators = textThat('one or more of the characters / . :', (value) => /^[/.:]+$/.test(value));
-const integer = optionKind<number>('a whole number', Number.isSafeInteger);
-const count = optionKind<number>('a whole number from 0 on', (value) => integer.accepts(value) && Number(value) >= 0);
+const integer = optionKind<number>('an integer', Number.isSafeInteger);
+const count = optionKind<number>('a non-negative integer', (value) => integer.accepts(value) && Number(value) >= 0);
 
 /** For fields that a page copies from a response, where null means none. */
 const nullable = <Value>(kind: OptionKind<Value>): OptionKind<Value | null> => orNull(kind);

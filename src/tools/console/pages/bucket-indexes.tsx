@@ -78,8 +78,8 @@ function NewIndex({ bucket, onDone }: Props) {
   return (
     <>
       <form class="actions" onSubmit={create}>
-        {input('index', 'Name of a new index', 'New index')}
-        {input('on', 'Its path', '$.email or key:2')}
+        {input('index', 'Index name', 'New index')}
+        {input('on', 'Index path', '$.email or key:2')}
         <label class="line">
           <input
             type="checkbox"

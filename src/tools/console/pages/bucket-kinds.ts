@@ -7,7 +7,7 @@ export type Kind = Exclude<BucketSummary['mode'], 'leaderless'> | NonNullable<Bu
 export const kinds: Readonly<Record<Kind, string>> = {
   consistent: 'consistent: reads are never stale',
   available: 'available: reads may be stale',
-  siblings: 'leaderless: values side by side',
+  siblings: 'leaderless: siblings (keeps concurrent values)',
   newest: 'leaderless: the newest value',
   counter: 'leaderless: counters',
   set: 'leaderless: sets',

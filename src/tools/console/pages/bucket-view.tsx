@@ -16,7 +16,7 @@ export function BucketTags({ bucket: { isOrdered, source } }: { readonly bucket:
     <>
       {isOrdered ? <span class="tag">ordered</span> : null}
       {source === null ? null : (
-        <span class="tag" title={`Follows ${source}`}>
+        <span class="tag" title={`Mirror of ${source}`}>
           mirror
         </span>
       )}
@@ -46,7 +46,7 @@ function Size({ bucket }: { readonly bucket: string }) {
           Count all keys
         </button>
       ) : null}
-      {isCut && all !== undefined ? <p class="quiet">The count has reached its time limit.</p> : null}
+      {isCut && all !== undefined ? <p class="quiet">Counting timed out, so the count is incomplete.</p> : null}
       <Failure text={failure} />
     </>
   );

@@ -25,7 +25,7 @@ function Row({ bucket, measured }: { readonly bucket: BucketSummary; readonly me
       <td data-title="Size" class="figure">
         {sizeText(measured)}
       </td>
-      <td data-title="Time to live">{ttlMs === 0 ? 'none' : ageText(ttlMs)}</td>
+      <td data-title="TTL">{ttlMs === 0 ? 'none' : ageText(ttlMs)}</td>
       <td data-title="Versions kept">{history}</td>
       <td data-title="Indexes">{indexes.join(', ') || 'none'}</td>
       <td class="orders">
@@ -38,7 +38,7 @@ function Row({ bucket, measured }: { readonly bucket: BucketSummary; readonly me
         {isAsking ? (
           <TypedConsent
             title="Remove this bucket?"
-            text="With all of its keys, for good."
+            text="This permanently deletes all of its keys."
             name={name}
             button="Remove"
             onConsent={(typed) => order('remove-bucket', { bucket: name, typed })}
@@ -72,14 +72,18 @@ function NewBucket() {
   return (
     <form class="actions" onSubmit={create}>
       <input
-        aria-label="Name of a new bucket"
+        aria-label="Bucket name"
         placeholder="New bucket"
         value={name}
         onInput={({ currentTarget }) => setName(currentTarget.value)}
         autocapitalize="off"
         spellcheck={false}
       />
-      <select aria-label="Its kind" value={kind} onChange={({ currentTarget }) => setKind(currentTarget.value as Kind)}>
+      <select
+        aria-label="Bucket kind"
+        value={kind}
+        onChange={({ currentTarget }) => setKind(currentTarget.value as Kind)}
+      >
         {Object.entries(kinds).map(([value, text]) => (
           <option key={value} value={value}>
             {text}
@@ -116,7 +120,7 @@ function AllBuckets({ buckets }: { readonly buckets: readonly BucketSummary[] })
       <table class="rows buckets">
         <thead>
           <tr>
-            {['Bucket', 'Kind', 'Keys', 'Size', 'Time to live', 'Versions kept', 'Indexes'].map((title) => (
+            {['Bucket', 'Kind', 'Keys', 'Size', 'TTL', 'Versions kept', 'Indexes'].map((title) => (
               <th key={title} scope="col" class={title === 'Keys' || title === 'Size' ? 'figure' : undefined}>
                 {title}
               </th>
@@ -146,7 +150,7 @@ export function BucketsView({
   if (named === null) return <AllBuckets buckets={buckets} />;
   const bucket = buckets.find(({ name }) => name === named);
   return bucket === undefined ? (
-    <p class="quiet hint">There is no bucket {named}.</p>
+    <p class="quiet hint">Bucket {named} not found.</p>
   ) : (
     <BucketView key={named} bucket={bucket} />
   );

@@ -30,7 +30,7 @@ function textOf(content: Content): string {
   if (content.form === 'text') return readable(content.typed);
   try {
     const bytes = bytesOf(content);
-    const rest = bytes.length > maxDumpedBytes ? `\n... ${bytesText(bytes.length)} in all` : '';
+    const rest = bytes.length > maxDumpedBytes ? `\n... ${bytesText(bytes.length)} in total` : '';
     return hexText(toBase64(bytes.subarray(0, maxDumpedBytes))) + rest;
   } catch (error) {
     return (error as Error).message;

@@ -132,17 +132,17 @@ export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
             checked={staysSo}
             onChange={({ currentTarget }) => setStaysSo(currentTarget.checked)}
           />
-          <span>It still expires in {ageText(expiresAtMs - Date.now())}</span>
+          <span>Keep the current expiry (in {ageText(expiresAtMs - Date.now())})</span>
         </label>
       )}
       {expiresAtMs !== null && staysSo ? null : (
         <label>
-          <span>Time to live</span>
+          <span>TTL</span>
           <input
             value={ttl}
             placeholder={
               bucket.ttlMs > 0
-                ? `${ageText(bucket.ttlMs)}, as the bucket has it`
+                ? `${ageText(bucket.ttlMs)} (the bucket's default)`
                 : 'No expiry. For example: 90s, 1h30m, 7d'
             }
             onInput={({ currentTarget }) => {

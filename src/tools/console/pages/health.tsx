@@ -58,7 +58,7 @@ export function Health({ looks, isBrief = false }: { readonly looks: Polls; read
   const sentence = failure === undefined ? cluster?.sentence : 'Unreachable: the state of the cluster is unknown.';
   const reason =
     failure === undefined ? null : (
-      <p>{`${failure}${cluster === undefined ? '' : ' (below is what was seen last)'}`}</p>
+      <p>{`${failure}${cluster === undefined ? '' : ' (showing the last known state)'}`}</p>
     );
   if (isBrief && health === 'healthy') return null;
   return (

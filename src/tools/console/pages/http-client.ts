@@ -51,7 +51,7 @@ export function pathOf<Path extends keyof Queries>(path: Path, fields: Queries[P
 async function answerOf<T>(asked: Promise<Response>): Promise<T> {
   const response = await asked.catch((error: unknown) => {
     if (error instanceof DOMException) throw error;
-    throw new Error('kvctl ui does not answer: has it ended?');
+    throw new Error('kvctl ui is not responding. Check that it is still running.');
   });
   if (response.ok) return response.json();
   // A console that was started again has another token, and refuses this page in plain text.

@@ -37,13 +37,13 @@ function TtlCountdown({ expiresAtMs }: { readonly expiresAtMs: number }) {
     const timer = setInterval(() => setNowMs(Date.now()), 1000);
     return () => clearInterval(timer);
   }, []);
-  return <>{expiresAtMs > nowMs ? `expires in ${ageText(expiresAtMs - nowMs)}` : 'its time is over'}</>;
+  return <>{expiresAtMs > nowMs ? `expires in ${ageText(expiresAtMs - nowMs)}` : 'expired'}</>;
 }
 
 /** Describes the size and type of a value. */
 function sizeText({ values, bytes, shown }: KeyValue, merge: BucketSummary['merge']): string {
   if (merge !== null && merge !== 'siblings' && merge !== 'newest') return `a ${merge}`;
-  if (values > 1) return `${values} values side by side`;
+  if (values > 1) return `${values} siblings`;
   const type = { text: ' of text', json: ' of JSON', bytes: '' }[shown[0]?.type ?? 'text'];
   return `${bytesText(bytes)}${type}`;
 }
@@ -75,7 +75,7 @@ function Siblings({ bucket, value, onDone }: { bucket: string; value: KeyValue; 
   };
   return (
     <>
-      <p>Written without knowing of one another. Keep one of them, or edit to put another in their place.</p>
+      <p>These values were written concurrently. Keep one of them, or edit the key to replace them all.</p>
       <div class="beside">
         {value.shown.map((each, at) => (
           <article key={each.data}>
@@ -145,7 +145,9 @@ export function KeyDetail({ id, bucket, row, close, onWritten }: Props) {
         <h2 class="key">{value.name}</h2>
       </header>
       <Facts value={value} merge={bucket.merge} />
-      {failure === undefined ? null : <p class="failure">{isGone ? 'It is gone. This was its value.' : failure}</p>}
+      {failure === undefined ? null : (
+        <p class="failure">{isGone ? 'This key no longer exists. Its last value is shown below.' : failure}</p>
+      )}
       {doing === 'edit' ? (
         <EditForm bucket={bucket} value={value} onDone={done} onCancel={() => setDoing(undefined)} />
       ) : (
@@ -189,7 +191,7 @@ export function KeyDetail({ id, bucket, row, close, onWritten }: Props) {
       {doing === 'delete' ? (
         <TypedConsent
           title="Delete this key?"
-          text={`With its value, of ${counted(value.bytes, 'byte')}.`}
+          text={`This deletes the key and its value (${counted(value.bytes, 'byte')}).`}
           name={value.name}
           button="Delete"
           onConsent={async (typed) => {

@@ -77,7 +77,9 @@ function followKeys(
     reason = JSON.parse(data).message;
   });
   // The stream has ended, and the browser reconnects.
-  source.addEventListener('error', () => onFollowing({ state: 'lost', reason: reason ?? 'kvctl ui does not answer' }));
+  source.addEventListener('error', () =>
+    onFollowing({ state: 'lost', reason: reason ?? 'kvctl ui is not responding' }),
+  );
   return () => {
     source.close();
     onFollowing({ state: 'starting' });

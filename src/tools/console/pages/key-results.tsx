@@ -23,7 +23,7 @@ const hasResult = ({ rows, isLoading, failure }: Pick<Pages<unknown>, 'rows' | '
 
 function countOf(pages: Pages<KeyRow>): string {
   const { rows, next, failure } = pages;
-  if (!hasResult(pages)) return failure === undefined ? 'Looking ...' : '';
+  if (!hasResult(pages)) return failure === undefined ? 'Loading ...' : '';
   return next === null ? counted(rows.length, 'key') : `The first ${countText(rows.length)} keys`;
 }
 
@@ -48,7 +48,7 @@ function Following({ following, follow, next }: KeyList) {
         </span>
       );
     case 'tooMany':
-      return <span>too many keys to follow: type more of their beginning</span>;
+      return <span>too many keys for live updates: type a longer prefix</span>;
     case 'starting':
       return <span>connecting ...</span>;
     default:
@@ -136,13 +136,13 @@ export function IndexResults({ place, version }: ResultsProps) {
     <>
       <p class="status">
         <span>{countOf({ ...pages, rows })}</span>
-        <span>in the order of {index}</span>
+        <span>sorted by {index}</span>
         <Refresh onClick={pages.reload} />
       </p>
       <Rows rows={rows} place={place} />
       {rows.length === 0 && hasResult(pages) ? (
         <p class="quiet">
-          No key matches. Write a value, <code>{'>=18'}</code>, <code>18..30</code> or <code>an*</code>. A number that
+          No key matches. Enter a value, <code>{'>=18'}</code>, <code>18..30</code> or <code>an*</code>. A number that
           is stored as a string needs quotes: <code>"8001"</code>.
         </p>
       ) : null}

@@ -15,7 +15,7 @@ function Row({ row, place }: { readonly row: ListedKey; readonly place: Place })
             expires
           </span>
         )}
-        {row.values > 1 ? <span class="tag busy">{row.values} side by side</span> : null}
+        {row.values > 1 ? <span class="tag busy">{row.values} siblings</span> : null}
         <span key={`${row.revision} ${row.preview}`} class={row.isNews ? 'preview news' : 'preview'}>
           {row.preview}
         </span>

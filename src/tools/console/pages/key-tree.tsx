@@ -76,7 +76,7 @@ function Level({ folder, ...props }: ResultsProps & { readonly folder?: string }
         )}
       </ul>
       {rows.length === 0 && failure === undefined ? (
-        <p class="quiet">{isLoading ? 'Looking ...' : 'No keys.'}</p>
+        <p class="quiet">{isLoading ? 'Loading ...' : 'No keys.'}</p>
       ) : null}
       <Failure text={failure} />
       <More pages={pages} />

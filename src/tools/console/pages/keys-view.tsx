@@ -70,7 +70,7 @@ function Detail({ place, bucket, row, onWritten }: DetailProps) {
   if (place.key === '') {
     return (
       <p class="quiet hint">
-        Choose a key to see its value. <kbd>/</kbd> searches, <kbd>↑</kbd> <kbd>↓</kbd> go through the keys.
+        Choose a key to see its value. <kbd>/</kbd> searches, <kbd>↑</kbd> <kbd>↓</kbd> move between keys.
       </p>
     );
   }
@@ -111,7 +111,7 @@ export function KeysView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & {
           </p>
         ) : null}
         {bucket === undefined ? (
-          <p class="quiet hint">There is no bucket {name}.</p>
+          <p class="quiet hint">Bucket {name} not found.</p>
         ) : (
           <Results key={listed} place={place} version={version} onRow={setRow} />
         )}

@@ -127,7 +127,7 @@ function Leases({ bucket, text }: { readonly bucket: string; readonly text: stri
   if (answer === undefined)
     return failure === undefined ? <p class="quiet hint">Looking ...</p> : <Failure text={failure} />;
   const { locks, leases, lockCount, leaseCount, warnings } = answer;
-  const none = <p class="quiet">{text === '' ? 'None in this bucket.' : 'None has this text in its name.'}</p>;
+  const none = <p class="quiet">{text === '' ? 'None in this bucket.' : 'No name contains this text.'}</p>;
   return (
     <>
       <Failure text={failure} />
@@ -183,7 +183,7 @@ function Leases({ bucket, text }: { readonly bucket: string; readonly text: stri
 }
 
 function whyNoLeases(name: string, bucket: BucketSummary | undefined): string | undefined {
-  if (bucket === undefined) return `There is no bucket ${name}.`;
+  if (bucket === undefined) return `Bucket ${name} not found.`;
   if (bucket.merge !== null) return 'A leaderless bucket has no leases or locks.';
   return isReadOnly(bucket) ? 'A mirror has no leases or locks: they stay at its source.' : undefined;
 }

@@ -19,7 +19,7 @@ export function Counter({ data, change }: PartProps) {
       <p class="total">{BigInt(data).toLocaleString('en')}</p>
       <div class="actions">
         <input
-          aria-label="By how much"
+          aria-label="Amount"
           inputMode="numeric"
           size={6}
           value={by}
@@ -29,7 +29,7 @@ export function Counter({ data, change }: PartProps) {
           Add
         </button>
         <button type="button" disabled={!isNumber} onClick={add(-1)}>
-          Take away
+          Subtract
         </button>
       </div>
     </>

@@ -63,7 +63,7 @@ function NewMap({ bucket, onDone, onCancel }: NewProps) {
   const [failure, setFailure] = useState<string>();
   const begin: Change = async (fields) => {
     try {
-      if (name === '') throw new Error('Which key?');
+      if (name === '') throw new Error('Enter a key.');
       onDone((await order('merge', { bucket: bucket.name, name, ...fields })).id);
     } catch (error) {
       setFailure(messageOf(error));
@@ -120,7 +120,7 @@ function NewWhole({ bucket, onDone, onCancel }: NewProps) {
       {failure === undefined ? null : <p class="failure">{failure}</p>}
       <footer class="actions">
         <button type="submit" class="main">
-          {label === undefined ? 'Turn it on' : 'Save'}
+          {label === undefined ? 'Enable' : 'Save'}
         </button>
         <button type="button" onClick={onCancel}>
           Cancel

@@ -67,7 +67,7 @@ export function MirrorsView() {
       <Failure text={failure} />
       {mirrors?.length === 0 ? (
         <p class="quiet">
-          No bucket follows a bucket of another cluster. <code>kvctl mirror create NAME --from SITE</code> creates one.
+          This cluster has no mirrors. <code>kvctl mirror create NAME --from SITE</code> creates one.
         </p>
       ) : null}
       {mirrors === undefined || mirrors.length === 0 ? null : (

@@ -30,7 +30,7 @@ const columns: readonly Column[] = [
     ),
   },
   { title: 'Disk free', show: ({ diskFreeBytes }) => figure(diskFreeBytes, bytesText) },
-  { title: 'Up for', show: ({ uptimeMs }) => figure(uptimeMs, ageText) },
+  { title: 'Uptime', show: ({ uptimeMs }) => figure(uptimeMs, ageText) },
   { title: 'Version', show: ({ version }) => version ?? '–' },
 ];
 
@@ -43,7 +43,7 @@ function stateOf({ state, condition, leaving, canBeReplaced }: NodeSummary): {
     return { text: canBeReplaced ? `draining, ${leaving} to go` : 'draining, blocked', kind: 'busy' };
   }
   if (condition === 'drained') return { text: state === 'up' ? 'drained' : 'drained, stopped', kind: 'busy' };
-  if (state === 'silent') return { text: 'does not answer', kind: 'bad' };
+  if (state === 'silent') return { text: 'not responding', kind: 'bad' };
   if (state === 'down') return { text: leaving > 0 && canBeReplaced ? 'down, being replaced' : 'down', kind: 'bad' };
   return { text: 'up', kind: 'good' };
 }
@@ -63,7 +63,7 @@ const consents = {
   },
 } as const;
 
-const blockedDrain = 'Its replicas cannot move now: that takes a spare node, and a majority in every shard';
+const blockedDrain = 'Its replicas cannot move now: that requires a spare node, and a majority in every shard';
 
 function NodeOrders({ id, condition, state, replicas, canBeReplaced }: NodeSummary) {
   const [doing, setDoing] = useState<NodeAction>();

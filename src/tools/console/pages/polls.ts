@@ -47,7 +47,8 @@ export function useLooks(): Polls {
       whileVisible(() => {
         const source = new EventSource('looks');
         source.addEventListener('samples', ({ data }) => setLooks((old) => ({ ...old, samples: JSON.parse(data) })));
-        const fail = (): void => setLooks((old) => ({ ...old, failure: 'kvctl ui does not answer: has it ended?' }));
+        const fail = (): void =>
+          setLooks((old) => ({ ...old, failure: 'kvctl ui is not responding. Check that it is still running.' }));
         // A console that hangs, or a tunnel that has broken, leaves the connection open.
         let watchdog = setTimeout(fail, maxSilenceMs);
         source.addEventListener('look', ({ data }) => {

@@ -124,11 +124,15 @@ function Shard({ cluster, shard }: { readonly cluster: ClusterSummary; readonly 
   const [said, setSaid] = useState<string>();
   const { id, leader, replicas, start, end } = shard;
   const handOver = async (to: string): Promise<void> => {
-    setSaid(`Handing over to ${to} ...`);
+    setSaid(`Transferring leadership to ${to} ...`);
     try {
       await order('lead', { shard: id, to });
       const [preferred] = replicas;
-      setSaid(preferred === to ? undefined : `${preferred} is preferred here, and takes over again when it is well.`);
+      setSaid(
+        preferred === to
+          ? undefined
+          : `${preferred} is the preferred leader of this shard, and takes over again when it is healthy.`,
+      );
     } catch (error) {
       setSaid(messageOf(error));
     }
@@ -172,8 +176,8 @@ function phaseText(phase: MoveSummary['phase'], snapshot: MoveSummary['snapshot'
 }
 
 function pathText(from: readonly string[], to: readonly string[]): string {
-  if (to.length === 0) return `off ${from.join(', ')}`;
-  return from.length === 0 ? `also to ${to.join(', ')}` : `${from.join(', ')} → ${to.join(', ')}`;
+  if (to.length === 0) return `removing from ${from.join(', ')}`;
+  return from.length === 0 ? `adding to ${to.join(', ')}` : `${from.join(', ')} → ${to.join(', ')}`;
 }
 
 function Moves({ moves, waitingMoves }: Pick<ClusterSummary, 'moves' | 'waitingMoves'>) {
@@ -186,7 +190,7 @@ function Moves({ moves, waitingMoves }: Pick<ClusterSummary, 'moves' | 'waitingM
           {isBlocked || stuck !== undefined ? null : <progress value={part ?? undefined} />}
         </li>
       ))}
-      {waitingMoves === 0 ? null : <li class="quiet">{counted(waitingMoves, 'other')} to come</li>}
+      {waitingMoves === 0 ? null : <li class="quiet">{counted(waitingMoves, 'more move')} queued</li>}
     </ul>
   );
 }

@@ -31,7 +31,7 @@ export function Value({ value, file }: { readonly value: ShownValue; readonly fi
       </pre>
       {value.isCut ? (
         <p class="quiet">
-          This is the beginning of {bytesText(value.bytes)}. <a href={file}>Download all of it</a>
+          Only the beginning of this value ({bytesText(value.bytes)}) is shown. <a href={file}>Download all of it</a>
         </p>
       ) : null}
     </div>

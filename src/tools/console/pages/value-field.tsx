@@ -57,7 +57,8 @@ export function ValueField({ content, onContent, hasFocus }: Props) {
     try {
       const bytes = content.form === 'file' && content.file === undefined ? new Uint8Array() : bytesOf(content);
       const next = contentIn(form, bytes);
-      if (next === undefined) setFailure('As text these bytes would come back as others.');
+      if (next === undefined)
+        setFailure('These bytes cannot be edited as text without changing them. Use hex or base64.');
       else onContent(next);
     } catch (error) {
       setFailure(messageOf(error));
@@ -65,14 +66,14 @@ export function ValueField({ content, onContent, hasFocus }: Props) {
   };
   const take = async (file: File | undefined): Promise<void> => {
     const isTooLarge = file !== undefined && file.size > maxFileBytes;
-    setFailure(isTooLarge ? `It has ${bytesText(file.size)}: no value may be so large.` : undefined);
+    setFailure(isTooLarge ? `The file is too large for a value (${bytesText(file.size)}).` : undefined);
     const bytes = file === undefined || isTooLarge ? undefined : new Uint8Array(await file.arrayBuffer());
     onContent({ form: 'file', file: bytes });
   };
   return (
     <div class="value-field">
       <select
-        aria-label="Written as"
+        aria-label="Input format"
         value={content.form}
         onChange={({ currentTarget }) => {
           const form = currentTarget.value as Content['form'];

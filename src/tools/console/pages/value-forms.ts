@@ -52,9 +52,9 @@ export function bytesIn(form: Form, typed: string, lineEnd = '\n'): Uint8Array {
     try {
       return fromBase64(dense);
     } catch {
-      throw new Error('This is no base64.');
+      throw new Error('Invalid base64.');
     }
   }
-  if (!/^([\da-f]{2})*$/i.test(dense)) throw new Error('Hex has two digits a byte, 0 to 9 and a to f.');
+  if (!/^([\da-f]{2})*$/i.test(dense)) throw new Error('Invalid hex. Each byte must be two digits from 0-9 and a-f.');
   return Uint8Array.from(dense.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
 }

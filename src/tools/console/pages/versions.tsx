@@ -6,7 +6,7 @@ import { countText } from './quantities.js';
 import { Value } from './shown-value.js';
 
 const whatOf = ({ op, preview }: KeyVersion): string =>
-  ({ put: preview === '' ? 'empty' : preview, del: 'deleted', expire: 'its time was over' })[op];
+  ({ put: preview === '' ? 'empty' : preview, del: 'deleted', expire: 'expired' })[op];
 
 type Props = {
   readonly bucket: string;
@@ -60,7 +60,7 @@ export function Versions({ bucket, value, isGone, isWritable, onDone }: Props) {
           {isWritable ? (
             <div class="actions">
               <button type="button" disabled={old.revision === revision && !isGone} onClick={putBack}>
-                Put it back
+                Restore this version
               </button>
             </div>
           ) : null}

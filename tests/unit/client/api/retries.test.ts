@@ -153,7 +153,7 @@ test('a JetStream acknowledgement is not taken for a response, and the stream is
   lonely.answer((_, reply) => acknowledge(lonely.bus, reply));
   const error = await rejection(lonely.clock, lonely.client.put('default', 'k', 'v'));
   t.like(error, { code: 'TIMEOUT', happened: 'unknown', fields: { stream: 'ALL', subject: 'kv.put.default' } });
-  t.regex((error as Error).message, /JetStream stream ALL answers/);
+  t.regex((error as Error).message, /JetStream stream ALL responded/);
 });
 
 test('closing the client reports which calls may have happened, and leaks nothing', async (t) => {

@@ -18,7 +18,7 @@ test('the stream is named also when the last attempt ended before its acknowledg
   const source = new MapSource('test', { request } as unknown as Inbox, clock, () => {});
   await t.throwsAsync(clock.until(source.fetch(1000)), {
     code: 'UNREACHABLE',
-    message: /JetStream stream AUDIT answers/,
+    message: /JetStream stream AUDIT responded/,
   });
   t.true(attempts > 1);
 });

@@ -153,7 +153,7 @@ test('connecting without a subscribed node is UNREACHABLE and names the subject'
   const bus = new LocalBus(clock);
   const error = await rejection(clock, connectClient(bus, { cluster: 'test', clock, ownsBus: true }));
   t.true(isRingraftError(error, 'UNREACHABLE'));
-  t.regex((error as Error).message, /nobody listens on _kv\.test\.map/);
+  t.regex((error as Error).message, /no responders on _kv\.test\.map/);
   t.true(clock.nowMs() < 1000, 'without waiting for the time-out');
   t.true(bus.closed);
 });
@@ -164,7 +164,7 @@ test('connecting without a response is UNREACHABLE after the timeout', async (t)
   bus.subscribe('client', '_kv.test.map', () => {});
   const error = await rejection(clock, connectClient(bus, { cluster: 'test', clock, timeoutMs: 3000 }));
   t.true(isRingraftError(error, 'UNREACHABLE'));
-  t.regex((error as Error).message, /nobody answered on _kv\.test\.map/);
+  t.regex((error as Error).message, /no response within \d+ ms on _kv\.test\.map/);
 });
 
 test('an error response to a map request is passed on', async (t) => {
@@ -216,7 +216,7 @@ test('administration: a rebuild is sent to the node, unless the shard does not e
   cluster.stop('n2' as never);
   const refused = await rejection(clock, client.rebuildReplica(2, 'n3'));
   t.true(isRingraftError(refused, 'NO_QUORUM'));
-  t.regex((refused as Error).message, /without node n3 shard 2 has 1 caught-up voting replicas of 3/);
+  t.regex((refused as Error).message, /shard 2 on node n3: the caught-up voters on other nodes \(1 of 3 replicas\)/);
   t.is(cluster.rebuilds.length, 1);
 });
 

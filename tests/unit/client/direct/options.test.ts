@@ -113,7 +113,7 @@ test('a misspelt bound does not become a scan of the whole bucket', (t) =>
     [{ prefix: 'a' }, 'prefix is bytes, such as Buffer.from("text"), not the text "a"'],
     [{ limit: '5' }, 'limit is a number, not the text "5"'],
     [{ consistency: 'linearisable' }, 'unknown consistency linearisable; did you mean linearizable?'],
-    [{ consistency: 'one', maxStalenessMs: 5 }, 'maxStalenessMs means nothing to a scan'],
+    [{ consistency: 'one', maxStalenessMs: 5 }, 'maxStalenessMs does not apply to a scan'],
     [{ stallTimeout: 5 }, 'unknown option stallTimeout; did you mean stallTimeoutMs (milliseconds)?'],
   ]));
 
@@ -143,7 +143,7 @@ test('an inherited misspelt option is detected', async (t) => {
 test('touch takes the TTL before its options, and refuses a second one among them', async (t) => {
   const { clock, cluster, client } = await startFixture();
   const error = await rejection(clock, client.touch('default', 'k', undefined, { ttlMs: 1000 }));
-  t.like(error, { code: 'BAD_REQUEST', message: 'touch takes ttlMs before its options, not in them' });
+  t.like(error, { code: 'BAD_REQUEST', message: 'ttlMs must be passed to touch as an argument, not as an option' });
   t.is(cluster.batches.length, 0);
   await clock.until(client.touch('default', 'k', 1000, { ttlMs: 1000 }));
   t.is(cluster.batches[0]?.batch.operations[0]?.ttlMs, 1000);
@@ -152,12 +152,12 @@ test('touch takes the TTL before its options, and refuses a second one among the
 test('a grant takes its TTL before its options, and a batch has no options beside its operations', async (t) => {
   const { clock, cluster, client } = await startFixture();
   const calls: readonly (readonly [Promise<unknown>, RegExp])[] = [
-    [client.grant('default', '{a}', 1000, { ttlMs: 5 }), /^grant takes ttlMs before its options/],
+    [client.grant('default', '{a}', 1000, { ttlMs: 5 }), /^ttlMs must be passed to grant as an argument/],
     [
       client.batch('default', [{ op: 'delete', key: 'k' }], ...([{ ifRevision: 1 }] as never as [])),
       /no option ifRevision$/,
     ],
-    [client.batch('default', { op: 'delete', key: 'k' } as never), /^operations are a list, not an object$/],
+    [client.batch('default', { op: 'delete', key: 'k' } as never), /^operations must be an array, not an object$/],
     [client.getTogether('default', ['k'], { field: 'f' } as never), /^unknown option field/],
   ];
   const errors = await Promise.all(calls.map(([call]) => rejection(clock, call)));
@@ -207,9 +207,9 @@ test('an invalid operation in a batch fails alone', async (t) => {
       { op: 'put', key: 'k', value: 'v', options: { ifRevison: 1 } },
       /^unknown option ifRevison; did you mean ifRevision\?$/,
     ],
-    [{ op: 'put', key: 'k', value: 'v', ifRevision: 1 }, /^ifRevision belongs into the options of the operation$/],
+    [{ op: 'put', key: 'k', value: 'v', ifRevision: 1 }, /^ifRevision must be in the options of the operation$/],
     [{ op: 'put', key: 'k', value: 'v', option: {} }, /^unknown field option; did you mean options\?$/],
-    [{ op: 'put', key: 'k' }, /^a value is text or bytes, not undefined$/],
+    [{ op: 'put', key: 'k' }, /^the value must be a string or bytes, not undefined$/],
     [{ op: 'touch', key: 'k', ttl: 5 }, /^unknown field ttl; /],
     [{ op: 'incr', key: 'k', by: '5' }, /^by is a number, not the text "5"$/],
     [{ op: 'delete', key: 'k', value: 'v' }, /^unknown field value; /],
@@ -217,7 +217,7 @@ test('an invalid operation in a batch fails alone', async (t) => {
     [{ op: 'get', key: 'k', options: { ifValue: Buffer.from('v') } }, /^ifValue means nothing to a read$/],
     [{ op: 'putt', key: 'k', value: 'v' }, /^unknown operation putt; did you mean put\?$/],
     [{ op: 'get', key: 'k', options: null }, /^options are an object, not null$/],
-    [null, /^an operation of a batch is an object$/],
+    [null, /^each operation of a batch must be an object$/],
   ];
   const right: BatchOperation = { op: 'put', key: 'right', value: 'v', options: { ifRevision: 0 } };
   const outcomes = await clock.until(client.batch('default', [...wrong.map(([each]) => each as never), right]));
@@ -246,7 +246,7 @@ test('connecting with unknown options fails, and closes a bus that the client ow
     [{ cluster: 'test', timeoutMs: '5s' }, /^timeoutMs is a number of milliseconds, not the text "5s"$/],
     [{ cluster: 'test', maxInflight: 5 }, /^unknown option maxInflight; did you mean maxInFlight\?$/],
     [{ clutser: 'test' }, /^unknown option clutser; did you mean cluster\?$/],
-    [{}, /^the option cluster is missing$/],
+    [{}, /^the option cluster is required$/],
   ] as const) {
     const bus = new LocalBus(clock);
     const error = await rejection(clock, connectClient(bus, { ownsBus: true, ...options } as never));
@@ -267,7 +267,7 @@ test('one object may hold the options of the connection and of the client', asyn
 test('NATS connection options are validated, and no error message contains a password', (t) => {
   const given = { servers: ['nats://127.0.0.1'], name: 'test' };
   for (const [options, message] of [
-    [{ servers: undefined }, 'the option servers is missing'],
+    [{ servers: undefined }, 'the option servers is required'],
     [{ pass: 'secret' }, 'unknown option pass; did you mean password?'],
     [{ password: ['secret'] }, 'password is text, not object'],
     [{ servers: 'nats://me:secret@127.0.0.1' }, 'servers is a list of addresses, not string'],

@@ -260,7 +260,7 @@ test('when no node is left a write is NO_LEADER and did not happen', async (t) =
   const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
   t.is(error.code, 'NO_LEADER');
   t.is(error.happened, 'no');
-  t.regex(error.message, /nobody listens/);
+  t.regex(error.message, /no node with a replica of the key is running/);
 });
 
 test('when a node dies, only the operations that it had received have an unknown outcome', async (t) => {

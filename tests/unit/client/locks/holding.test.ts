@@ -63,7 +63,10 @@ test('a holder with a long TTL learns of a removal through its watch, and the wa
 test('a try-lock gets a free lock from a slow store, and leaves nothing behind when it is refused', async (t) => {
   const store = new LockStore();
   const held = await store.clock.until(lock(store.slowClient(100), 'job', tryOnce));
-  await t.throwsAsync(lock(store.client(), 'job', tryOnce), { code: 'TIMEOUT', message: /^others hold job/ });
+  await t.throwsAsync(lock(store.client(), 'job', tryOnce), {
+    code: 'TIMEOUT',
+    message: /^job is held by another client/,
+  });
   await store.clock.until(held.release());
   t.deepEqual([store.keys.size, store.leases.size], [0, 0]);
 });

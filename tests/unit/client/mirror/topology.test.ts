@@ -8,6 +8,6 @@ test('a mirror remembers 16 sources, and so recognizes a cycle of 16', (t) => {
   const mirror = { from: 'east', bucket: 'b' } as Mirroring;
   const link = { upstream: Array.from({ length: 16 }, (_, further) => at(further + 2)), exists: true, seenMs: 0 };
   const source = { cluster: 'c1', nowMs: 0, follows: { ...mirror, link } } as SourceDescription;
-  t.regex(cycleOf(at(16), mirror, source) ?? '', /that is a cycle/);
+  t.regex(cycleOf(at(16), mirror, source) ?? '', /that would be a cycle/);
   t.is(cycleOf(at(17), mirror, source), undefined);
 });

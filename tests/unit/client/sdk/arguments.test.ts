@@ -31,10 +31,13 @@ const wrong = (value: unknown) => value as never;
 const surplus = (values: unknown[]) => values as [];
 
 const refusals: readonly (readonly [call: (started: Started) => unknown, message: RegExp])[] = [
-  [({ bucket }) => bucket.deleteMany(wrong('abc')), /^keys are a list or another iterable, not the text "abc"$/],
-  [({ bucket }) => bucket.putMany(wrong({ a: '1' })), /^pairs are a list or another iterable, not an object$/],
-  [({ bucket }) => bucket.putMany(wrong(['kv'])), /^a pair is a list of a key and its value/],
-  [({ bucket }) => bucket.putMany(wrong([['k', 'v', { ifAbsent: true }]])), /^a pair is a list of a key and its value/],
+  [({ bucket }) => bucket.deleteMany(wrong('abc')), /^keys must be an array or another iterable, not the text "abc"$/],
+  [({ bucket }) => bucket.putMany(wrong({ a: '1' })), /^pairs must be an array or another iterable, not an object$/],
+  [({ bucket }) => bucket.putMany(wrong(['kv'])), /^each pair must be an array of exactly two elements/],
+  [
+    ({ bucket }) => bucket.putMany(wrong([['k', 'v', { ifAbsent: true }]])),
+    /^each pair must be an array of exactly two elements/,
+  ],
   [
     ({ bucket }) =>
       bucket.putMany(
@@ -44,29 +47,32 @@ const refusals: readonly (readonly [call: (started: Started) => unknown, message
         ],
         { requestId: 'a' },
       ),
-    /^the key "k" has two values/,
+    /^the key "k" is given twice with different values/,
   ],
   [
     ({ bucket }) => bucket.incr('k', wrong({ requestId: 'a' })),
-    /^an amount is a whole number within 2\^53, not an object$/,
+    /^the amount must be an integer between -2\^53 and 2\^53, not an object$/,
   ],
-  [({ store }) => store.bucket('default', { codec: json() }).put('k', Number.NaN), /^JSON has no NaN$/],
-  [({ bucket }) => bucket.getMany(wrong('abc')), /^keys are a list, not the text "abc"$/],
-  [({ bucket }) => bucket.getTogether(wrong(new Set(['a']))), /^keys are a list, not a Set$/],
-  [({ bucket }) => bucket.put('k', 'v', wrong({ lease: {} })), /^lease is a lease, as bucket.lease gives it/],
-  [({ bucket }) => bucket.put('k', 'v', wrong({ lease: Promise.resolve() })), /^lease is a lease, .* not a Promise$/],
+  [({ store }) => store.bucket('default', { codec: json() }).put('k', Number.NaN), /^cannot encode NaN as JSON$/],
+  [({ bucket }) => bucket.getMany(wrong('abc')), /^keys must be an array, not the text "abc"$/],
+  [({ bucket }) => bucket.getTogether(wrong(new Set(['a']))), /^keys must be an array, not a Set$/],
+  [({ bucket }) => bucket.put('k', 'v', wrong({ lease: {} })), /^lease is a lease returned by bucket.lease/],
+  [
+    ({ bucket }) => bucket.put('k', 'v', wrong({ lease: Promise.resolve() })),
+    /^lease is a lease returned by bucket.lease, not a Promise$/,
+  ],
   [({ bucket }) => bucket.put('k', 'v', wrong(new Map([['ifAbsent', true]]))), /^options are an object, not a Map$/],
   [({ bucket }) => bucket.put('k', 'v', wrong(new Date())), /^options are an object, not a Date$/],
-  [({ bucket }) => bucket.touch('k', wrong({ ttl: '1h' })), /^not a duration: an object/],
-  [({ bucket }) => bucket.touch('k', wrong(undefined)), /^not a duration: undefined/],
-  [({ bucket }) => bucket.update('k', wrong('v')), /^the change of update is a function, not the text "v"$/],
+  [({ bucket }) => bucket.touch('k', wrong({ ttl: '1h' })), /^invalid duration: an object/],
+  [({ bucket }) => bucket.touch('k', wrong(undefined)), /^invalid duration: undefined/],
+  [({ bucket }) => bucket.update('k', wrong('v')), /^the second argument of update is a function, not the text "v"$/],
   [({ bucket }) => bucket.count({ timeout: Number.NaN }), /^timeout is a duration, .* not NaN$/],
   [({ bucket }) => bucket.lock(wrong(undefined)), /^the name is text, not undefined$/],
   [({ bucket }) => bucket.lock('a', { wait: Number.NaN }), /^wait is a duration/],
   [({ bucket }) => bucket.transaction(...surplus([{ requestId: 'a' }])), /takes no option requestId$/],
   [
     ({ store }) => store.bucket('default').put('k', 'v', wrong({ ifValue: [1] })),
-    /ifValue is text or bytes, not a list$/,
+    /ifValue must be a string or bytes, not a list$/,
   ],
   [({ store }) => store.bucket('default', wrong({ codek: text })), /^unknown option codek; did you mean codec\?$/],
   [({ store }) => store.bucket('default', wrong({ codec: json })), /^codec is a codec .* not a function$/],
@@ -75,7 +81,7 @@ const refusals: readonly (readonly [call: (started: Started) => unknown, message
   [({ store }) => store.admin.createBucket('a', wrong({ op: 'removeBucket' })), /^unknown setting op/],
   [
     ({ store }) => store.admin.createBucket('a', wrong({ name: 'b' })),
-    /^the setting name is "b", and the bucket is "a"/,
+    /^the setting name is "b", but the bucket is named "a"/,
   ],
   [
     ({ store }) => store.admin.createBucket('a', wrong({ histroy: 5 })),
@@ -173,7 +179,7 @@ test('wider objects are accepted as options, with a warning', async (t) => {
 });
 
 test('connect reads its options as the callback of Array.map', async (t) => {
-  await t.throwsAsync(Promise.all([{ servers: [] }].map(wrong(connect))), { message: /^which servers/ });
+  await t.throwsAsync(Promise.all([{ servers: [] }].map(wrong(connect))), { message: /^no NATS server specified/ });
 });
 
 test('a numeric id names a lock or an election, as its digits do', (t) => {

@@ -29,7 +29,10 @@ test('it asks again while no node can describe the bucket', async (t) => {
 
 test('a node that has not heard of a new bucket yet does not fail it', async (t) => {
   t.like(await ensureBucket(partsWith(missing, present), 'users', {}), { name: 'users' });
-  await t.throwsAsync(ensureBucket(partsWith(missing), 'users', {}), { code: 'DENIED', message: /no bucket users/ });
+  await t.throwsAsync(ensureBucket(partsWith(missing), 'users', {}), {
+    code: 'DENIED',
+    message: /bucket users does not exist/,
+  });
 });
 
 test("it ends at the store's timeout", async (t) => {

@@ -82,7 +82,7 @@ test('without revisions a skip marker hides only the same value, and only until 
   t.deepEqual(resumed.enter(pageOf('good')), [put('good')]);
   t.is(resumed.since, 'token');
   for (const since of ['.', 'token.', 'token.short', `${stopped.since}.`]) {
-    t.throws(() => new WatchPosition(since), { code: 'BAD_REQUEST', message: /no token of a watch/ }, since);
+    t.throws(() => new WatchPosition(since), { code: 'BAD_REQUEST', message: /invalid resume token/ }, since);
   }
 });
 

@@ -311,7 +311,7 @@ test('a permanent error ends the watch with that error', async (t) => {
   await clock.advance(100);
   watcher.close();
   t.is(((await clock.until(t.throwsAsync(over))) as RingraftError).code, 'CLOSED');
-  t.throws(() => bucket.watch({ prefix: 'a', key: 'b' }), { message: /exclude each other/ });
+  t.throws(() => bucket.watch({ prefix: 'a', key: 'b' }), { message: /cannot be combined with/ });
 });
 
 test('a signal or a break ends a watch without an error or further requests', async (t) => {

@@ -77,7 +77,8 @@ test('a JSON response lists all siblings', async (t) => {
         {
           error: {
             code: 'BAD_REQUEST',
-            message: 'append is not for bucket siblings, which is leaderless and merges as siblings: use put or touch',
+            message:
+              'cannot use append in leaderless bucket siblings, which has the merge type siblings; use put or touch',
             happened: 'no',
           },
         },

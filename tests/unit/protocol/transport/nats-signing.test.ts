@@ -38,7 +38,7 @@ test('a damaged seed, and credentials without one, are refused', (t) => {
   const seed = newSeed().toString();
   const changed = `${seed.slice(0, 10)}${seed[10] === 'A' ? 'B' : 'A'}${seed.slice(11)}`;
   t.throws(() => signWithSeed(Buffer.from(changed), 'nonce'), { message: /checksum/ });
-  t.throws(() => signWithSeed(Buffer.from(seed.slice(0, -1)), 'nonce'), { message: /not the seed/ });
-  t.throws(() => signWithSeed(Buffer.from(createUser().getPublicKey()), 'nonce'), { message: /not the seed/ });
-  t.throws(() => signWithCredentials(Buffer.from(seed), 'nonce'), { message: /no JWT and seed/ });
+  t.throws(() => signWithSeed(Buffer.from(seed.slice(0, -1)), 'nonce'), { message: /invalid nkey seed/ });
+  t.throws(() => signWithSeed(Buffer.from(createUser().getPublicKey()), 'nonce'), { message: /invalid nkey seed/ });
+  t.throws(() => signWithCredentials(Buffer.from(seed), 'nonce'), { message: /must contain a JWT and an nkey seed/ });
 });

@@ -353,7 +353,7 @@ test('a response of the wrong kind is an error, not a crash', async (t) => {
   for (const argv of [['status'], ['history'], ['set', 'maxMoves=2']]) {
     const { code, err } = await cluster(argv, client);
     t.is(code, 2);
-    t.regex(err, /of another kind/);
+    t.regex(err, /unexpected response/);
   }
 });
 

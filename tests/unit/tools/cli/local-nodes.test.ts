@@ -373,7 +373,7 @@ test('rolling-restart waits while a replica lags, and stops no node if it does n
   t.is(stuck.code, 6);
   t.regex(
     stuck.err,
-    /stopped at n1: not done within 5s: n1 was not stopped: without it shard 7 would have no majority/,
+    /stopped at n1: timed out after 5s: n1 was not stopped: without it shard 7 would have no majority/,
   );
   t.notRegex(stuck.err, /may have happened/, 'it certainly was not stopped');
   t.deepEqual(local.signals, []);
@@ -390,7 +390,7 @@ test('rolling-restart aborts when a node does not come back, and names it', asyn
   other.shardOf = (id) => (id === 'n2' && other.signals.length > 0 ? { role: 'learner' } : {});
   const late = await other.run(['cluster', 'rolling-restart', '--node', 'n2', '--wait-timeout', '3s']);
   t.is(late.code, 6);
-  t.regex(late.err, /stopped at n2: not done within 3s: n2 is not back: its replica of shard 7 does not vote yet/);
+  t.regex(late.err, /stopped at n2: timed out after 3s: n2 is not back: its replica of shard 7 does not vote yet/);
 });
 
 test('Ctrl-C in a rolling restart starts what was stopped, and stops no further node', async (t) => {

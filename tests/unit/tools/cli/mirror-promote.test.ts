@@ -54,5 +54,5 @@ test('a promotion waits for as long as the first copy advances', async (t) => {
 });
 
 test('a promotion gives up on a copy that stalls', async (t) => {
-  t.regex((await promote(['n1', 0, 5])).err, /does not say whether that is all/);
+  t.regex((await promote(['n1', 0, 5])).err, /cannot confirm that the mirror has caught up/);
 });

@@ -69,9 +69,9 @@ test('drain --wait shows what is left until the node is drained, and survives a 
   t.deepEqual(err.trimEnd().split('\n'), [
     'draining n2    0 %  0 of 4 replicas',
     'draining n2   20 %  1 of 4 replicas',
-    'draining n2   20 %  1 of 4 replicas  no manager at the moment',
-    'draining n2   20 %  1 of 4 replicas  no answer at the moment (TIMEOUT)',
-    'draining n2   20 %  1 of 4 replicas  no answer at the moment (UNREACHABLE)',
+    'draining n2   20 %  1 of 4 replicas  waiting for a manager to be elected',
+    'draining n2   20 %  1 of 4 replicas  waiting for a response (TIMEOUT)',
+    'draining n2   20 %  1 of 4 replicas  waiting for a response (UNREACHABLE)',
     'draining n2   70 %  3 of 4 replicas',
     'draining n2  100 %  4 of 4 replicas',
   ]);
@@ -145,7 +145,7 @@ test('the reason why a drain is blocked is reported once', async (t) => {
 test('--wait-timeout ends the wait, not the drain', async (t) => {
   const { code, err } = await node(['drain', 'n2', '--wait-timeout', '3s'], clientWith([draining(1, 1)]));
   t.is(code, 6);
-  t.regex(err, /TIMEOUT: not done within 3s: node n2 holds replicas still; they go on being moved away/);
+  t.regex(err, /TIMEOUT: timed out after 3s: node n2 holds replicas still; they go on being moved away/);
   const silent = clientWith([new RingraftError('NO_LEADER', 'gone')]);
   t.is((await node(['drain', 'n2', '--wait-timeout', '3s'], silent)).code, 6, 'nor does silence make it longer');
 });

@@ -64,5 +64,5 @@ test('--wait waits until the node is ready, across a manager failover', async (t
 test('--wait-timeout says what is missing', async (t) => {
   const { code, err } = await ready(clusterOf(second(), 'down'), 'n3', '--wait-timeout', '2s');
   t.is(code, 6);
-  t.regex(err, /not done within 2s: n3 is not ready: it does not answer/);
+  t.regex(err, /timed out after 2s: n3 is not ready: it does not answer/);
 });

@@ -74,7 +74,7 @@ test('shard move --wait shows the entries, and is done when the map has no leavi
     'shard 7 from n1 to n4  waits for its turn',
     'shard 7 from n1 to n4  asks for a replica',
     'shard 7 from n1 to n4   20 %  50 of 200 entries  catches up',
-    'shard 7 from n1 to n4  no manager at the moment',
+    'shard 7 from n1 to n4  waiting for a manager to be elected',
     'shard 7 from n1 to n4  100 %  200 of 200 entries  changes its voters',
   ]);
 });

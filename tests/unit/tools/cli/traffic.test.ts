@@ -78,5 +78,5 @@ test('slow lists the slowest first, with what they waited for', async (t) => {
   );
   const table = (await kvctl(['slow', '--limit', '3'], { client })).out.toString();
   t.regex(table, /^ +TOOK +WHEN +WHAT +KEY +BUCKET +SHARD +NODE +WHERE THE TIME WENT\n/);
-  t.regex(table, /500 ms .* n1 +20 ms until it was in the log, 480 ms until a majority had it/);
+  t.regex(table, /500 ms .* n1 +20 ms waiting for the log, 480 ms replicating and applying/);
 });

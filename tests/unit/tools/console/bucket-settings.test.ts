@@ -80,9 +80,9 @@ test('only the given settings are sent, and a wrong one is refused by name', asy
     [{ ttlMs: 'soon' }, /^ttl: not a duration/],
     [{ ttlMs: 5 }, /ttlMs is well-formed text/],
     [{ history: '0' }, /^history is a whole number/],
-    [{ mode: 'fast' }, /^mode is one of/],
+    [{ mode: 'fast' }, /^mode must be one of/],
     [{ mirror: 'x' }, /unknown field mirror/],
-    [{}, /no setting/],
+    [{}, /at least one setting is required/],
   ] as const) {
     await t.throwsAsync(post('configure-bucket', { bucket, ...fields }), { code: 'BAD_REQUEST', message });
   }

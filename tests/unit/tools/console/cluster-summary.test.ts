@@ -90,7 +90,7 @@ test('there is a summary even without a manager', (t) => {
   t.is(manager, null);
   t.deepEqual(
     findings.map(({ text }) => text),
-    ['nobody manages the cluster at the moment'],
+    ['the cluster has no manager at the moment'],
   );
 });
 

@@ -120,5 +120,5 @@ test('the slowest operations come first, with their main steps', async (t) => {
   };
   const { operations, silent } = await get<SlowList>('slow');
   t.like(operations, [{ tookMs: 100, operation: 'put', bucket, name: '0xff', id: '_w', node: 'n1' }, { tookMs: 2 }]);
-  t.deepEqual([operations[0]?.steps, silent], [[{ ms: 99, text: 'to write the log' }], ['n2']]);
+  t.deepEqual([operations[0]?.steps, silent], [[{ ms: 99, text: 'syncing the log' }], ['n2']]);
 });

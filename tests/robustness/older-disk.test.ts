@@ -36,7 +36,7 @@ t.test('a node from an older copy of its data directory is rebuilt, and says so'
   t.notMatch(cluster.logOf('n3'), 'stopping: fatal');
   t.match(await client.metrics('n3'), /^ringraft_rollbacks_found_total\{.*\} 1$/m);
   const { stdout } = await cluster.kvctl(['status']);
-  t.match(String(stdout), 'warning: n3 was started from an older copy of its disk: no replica is left to rebuild');
+  t.match(String(stdout), 'warning: n3 was started from an older copy of its disk: no replicas remain to be rebuilt');
 
   await cluster.signal('n3', 'SIGKILL');
   cluster.startNode('n3');

@@ -46,11 +46,11 @@ async function scanned(): Promise<string[]> {
 await t.test(
   'recovery is refused while a named node responds, nothing needs it, or an unnamed node is silent',
   async (t) => {
-    t.match(await recover('--lost', first, '--yes'), { code: 4, stderr: `${first} answered` });
+    t.match(await recover('--lost', first, '--yes'), { code: 4, stderr: `still running: ${first}` });
     await cluster.signal(first, 'SIGKILL');
     t.match(await recover('--lost', first, '--yes'), { code: 4, stderr: 'every shard has a majority' });
     await Promise.all([second, third].map((node) => cluster.signal(node, 'SIGKILL')));
-    t.match(await recover('--lost', `${first},${second}`, '--yes'), { stderr: `${third} does not answer` });
+    t.match(await recover('--lost', `${first},${second}`, '--yes'), { stderr: `${third} does not respond` });
     t.equal((await client.map()).map.recovery, undefined);
     const { code, stdout } = await cluster.kvctl(['status']);
     t.equal(code, 1);
@@ -80,12 +80,15 @@ await t.test('the survivors serve their keys, and a range without a survivor sta
   for (const command of [['status'], ['cluster', 'status']]) {
     const status = await cluster.kvctl(command);
     t.equal(status.code, 1);
-    t.match(status.stdout.toString(), /problem: no replica of shard .*start 1 more.*warning: no lock is granted/s);
+    t.match(
+      status.stdout.toString(),
+      /problem: no replica of shard .*Add 1 more.*warning: after the recovery, no lock is granted/s,
+    );
   }
 });
 
 await t.test('with --empty that range takes writes', async (t) => {
-  t.match(await recover('--empty', '--yes'), { code: 0, stderr: 'NO SURVIVOR: it begins empty' });
+  t.match(await recover('--empty', '--yes'), { code: 0, stderr: 'NO SURVIVOR: it is recreated empty' });
   t.same(await scanned(), left);
   await client.put('default', lostKey, lostKey);
 });

@@ -205,7 +205,7 @@ for (const [leaders, hasLeaf] of [
           const { lost = 0 } = await story.shares(subject);
           t.true(lost < 5, `${lost} % of ${subject}`);
         }
-        t.regex(story.receivers.message, new RegExp(`outvoted connections: ${node.id}`));
+        t.regex(story.receivers.message, new RegExp(`unresponsive connections: ${node.id}`));
         if (thaws) node.life?.resume();
         else node.crash(false);
         await s.until(() => story.weight <= 3, 4000, 'the weights are dropped');

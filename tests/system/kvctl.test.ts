@@ -331,7 +331,7 @@ t.test('shard ls, info, transfer-leader and node ls are accurate, with a node do
     return info.code !== 0 && info;
   });
   t.equal(left.code, 5, 'nobody leads');
-  t.match(left.stdout.toString(), 'warning: no majority: 1 of 3 voters there');
+  t.match(left.stdout.toString(), 'warning: no majority: 1 of 3 voters available. Start the missing nodes');
   const alone = await cluster.kvctl(['shard', 'transfer-leader', '3', '--to', 'n1', '-t', '3s']);
   t.equal(alone.code, 5, alone.stderr);
 });

@@ -46,15 +46,15 @@ t.test('two shards become six while a client writes and scans', async (t) => {
   t.same(await missingKeys(client, written), [], 'no acknowledged write is lost');
   t.equal(String((await client.get('default', 'counter'))?.value), String(increments), 'and none is applied twice');
   t.equal(await client.count('default'), written.size + 1);
-  t.equal(await cluster.output('shard', 'check'), 'the replicas of every shard hold the same\n');
+  t.equal(await cluster.output('shard', 'check'), 'the replicas of every shard match\n');
 });
 
 t.test('an impossible split is refused', async (t) => {
   for (const [args, words] of [
-    [['cluster', 'grow-shards', '4'], /has 6 shards, and none is ever joined/],
-    [['cluster', 'grow-shards', '5000'], /at most 4096 shards/],
+    [['cluster', 'grow-shards', '4'], /from 6 to 4: shards cannot be merged/],
+    [['cluster', 'grow-shards', '5000'], /shards must be at most 4096, not 5000/],
     [['shard', 'split', '99'], /has no shard 99/],
-    [['shard', 'split', '1', '--at', 'middle'], /--at is a position of eight hex digits/],
+    [['shard', 'split', '1', '--at', 'middle'], /--at must be a ring position of eight hex digits/],
   ] as const) {
     const { code, stderr } = await cluster.kvctl(args);
     t.not(code, 0);

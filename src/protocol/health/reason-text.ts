@@ -9,17 +9,17 @@ const nameOf = (shard: number): string => (shard === systemShardId ? 'the system
 export function notReadyText(reason: NotReadyReason): string {
   switch (reason.type) {
     case 'silent':
-      return 'it does not answer';
+      return 'it does not respond';
     case 'notInMap':
-      return 'the map does not have it';
+      return 'it is not a member of the cluster';
     case 'diskFull':
       return 'its disk is full';
     case 'logFull':
       return 'its disk has no space for the log';
     case 'incompleteCopies':
       return reason.copies === 1
-        ? 'one of its leaderless copies is being filled'
-        : `${formatCount(reason.copies)} of its leaderless copies are being filled`;
+        ? 'one of its leaderless replicas is still being filled'
+        : `${formatCount(reason.copies)} of its leaderless replicas are still being filled`;
     case 'noLeader':
       return `${nameOf(reason.shard)} has no leader`;
     case 'missing':
@@ -31,13 +31,13 @@ export function notReadyText(reason: NotReadyReason): string {
     case 'leaderUnknown':
       return `it knows of no leader of ${nameOf(reason.shard)}`;
     case 'cutOff':
-      return `the leader of ${nameOf(reason.shard)} does not hear from it`;
+      return `the leader of ${nameOf(reason.shard)} receives no messages from it`;
     case 'snapshot':
       return `its replica of ${nameOf(reason.shard)} needs a snapshot to catch up`;
     case 'lacksBytes':
-      return `it lacks ${formatBytes(reason.bytes)} of the log of ${nameOf(reason.shard)}`;
+      return `it is ${formatBytes(reason.bytes)} behind the log of ${nameOf(reason.shard)}`;
     case 'lacksEntries':
-      return `it lacks ${formatCount(reason.entries)} ${reason.entries === 1 ? 'entry' : 'entries'} of ${nameOf(reason.shard)}`;
+      return `it is ${formatCount(reason.entries)} ${reason.entries === 1 ? 'entry' : 'entries'} behind the log of ${nameOf(reason.shard)}`;
     default:
       return assertNever(reason);
   }

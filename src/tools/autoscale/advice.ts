@@ -41,7 +41,7 @@ function measuresOf({ processorShare, operationsPerSecond }: Targets): readonly 
   };
   const ofOperations: Omit<Measure, 'target'> = {
     of: (load) => load.operationsPerSecond,
-    words: (value) => `${formatCount(value)} operations a second`,
+    words: (value) => `${formatCount(value)} operations per second`,
   };
   return [
     ...(processorShare === undefined ? [] : [{ ...ofProcessor, target: processorShare }]),
@@ -61,9 +61,9 @@ const isBeyond = (load: NodeLoad, measures: readonly Measure[]): boolean =>
 export function obstacleToFewer(view: ClusterView): string | undefined {
   const up = upNodes(view);
   const away = up.filter(({ liveness }) => liveness !== 'alive').map(({ id }) => id);
-  if (away.length > 0) return `no node should go while others do not answer: ${shortList(away)}`;
+  if (away.length > 0) return `no node should be removed while some do not respond: ${shortList(away)}`;
   const full = up.filter(({ facts }) => facts?.diskRoom !== undefined).map(({ id }) => id);
-  return full.length > 0 ? `no node should go while disks are nearly full: ${shortList(full)}` : undefined;
+  return full.length > 0 ? `no node should be removed while disks are nearly full: ${shortList(full)}` : undefined;
 }
 
 function nodesFor(seen: Seen, load: LoadView, measures: readonly Measure[]): Pick<Advice, 'wantedNodes' | 'reasons'> {
@@ -73,18 +73,20 @@ function nodesFor(seen: Seen, load: LoadView, measures: readonly Measure[]): Pic
     highest(measures.map((measure) => Math.ceil(totalOf(load, measure) / (part * measure.target))));
   const figures = measures.map((measure) => {
     const { words, target } = measure;
-    return `all nodes together have ${words(totalOf(load, measure))}; one should have ${words(target)} at most`;
+    return `the total load is ${words(totalOf(load, measure))}; the target per node is ${words(target)}`;
   });
   const wanting = (wantedNodes: number, ...reasons: readonly string[]) => ({
     wantedNodes,
     reasons: [...figures, ...reasons],
   });
-  const ofReplicas = `${counted(replication, 'replica')} of each shard need as many nodes`;
+  const ofReplicas = `replication factor ${replication} requires at least ${counted(replication, 'node')}`;
   if (neededAt(1) >= Math.max(nodes, replication)) return wanting(neededAt(1));
   if (nodes <= replication) return wanting(replication, ofReplicas);
-  if (neededAt(shrinkPart) >= nodes) return wanting(nodes, `fewer nodes would be beyond ${100 * shrinkPart} % of that`);
+  if (neededAt(shrinkPart) >= nodes)
+    return wanting(nodes, `fewer nodes would exceed ${100 * shrinkPart} % of the target`);
   const busy = load.nodes.filter((node) => isBeyond(node, measures)).map(({ node }) => node);
-  if (busy.length > 0) return wanting(nodes, `no node should go while some have more than that: ${shortList(busy)}`);
+  if (busy.length > 0)
+    return wanting(nodes, `no node should be removed while some exceed the target: ${shortList(busy)}`);
   const obstacle = obstacleToFewer(view);
   if (obstacle !== undefined) return wanting(nodes, obstacle);
   return neededAt(shrinkPart) < replication ? wanting(replication, ofReplicas) : wanting(neededAt(shrinkPart));
@@ -99,8 +101,8 @@ function hotShardHints(load: LoadView, measures: readonly Measure[]): readonly s
     .filter(({ operationsPerSecond }) => isTooMuch(operationsPerSecond))
     .map(({ shardId, operationsPerSecond, hottestShare }) =>
       isTooMuch(operationsPerSecond * hottestShare)
-        ? `one key or tag of shard ${shardId} is more than a node should have, and neither nodes nor splits help: \`kvctl hot\` names it`
-        : `shard ${shardId} alone is more than a node should have: \`kvctl shard split ${shardId}\``,
+        ? `one key or hash tag of shard ${shardId} exceeds the target load of a node, so more nodes or splits do not help. Find it with \`kvctl hot\``
+        : `shard ${shardId} alone exceeds the target load of a node. Split it with \`kvctl shard split ${shardId}\``,
     );
 }
 
@@ -109,22 +111,22 @@ export function adviceFor(seen: Seen, targets: Targets): Advice {
   const { view, shards, replication } = seen;
   const { load } = view;
   if (load === undefined) {
-    const message = `nodes tell their load from feature level ${levelFor('loadReports')} on: \`kvctl cluster status\` shows what holds the level`;
+    const message = `load reports require feature level ${levelFor('loadReports')}. Finish the upgrade; \`kvctl cluster status\` shows what holds the level back`;
     throw new RingraftError('CONFLICT', message);
   }
   const nodes = upNodes(view).length;
   if (!load.isComplete) {
-    const reasons = ['the manager has only just begun to hear of the load: ask again in half a minute'];
+    const reasons = ['the manager is still collecting load reports; try again in 30 seconds'];
     return { nodes, wantedNodes: Math.max(nodes, replication), wantedShards: shards, reasons, hints: [] };
   }
   const measures = measuresOf(targets);
   const byLoad = nodesFor(seen, load, measures);
   const wantedNodes = Math.min(byLoad.wantedNodes, Math.max(nodes, replication, shards));
-  const ofShards = `with ${counted(shards, 'shard')} further nodes would lead nothing, though the load is for ${byLoad.wantedNodes}`;
+  const ofShards = `the load needs ${byLoad.wantedNodes} nodes, but with only ${counted(shards, 'shard')}, further nodes would have no shard to lead`;
   const minShards = byLoad.wantedNodes > replication ? minShardsPerNode * byLoad.wantedNodes : 1;
   // The shard count is doubled, so that the ring ranges stay equal.
   const wantedShards = shards * 2 ** Math.max(0, Math.ceil(Math.log2(minShards / shards)));
-  const tooFew = `too few shards for the nodes that the load wants: \`kvctl cluster grow-shards ${wantedShards}\``;
+  const tooFew = `too few shards for the number of nodes that the load needs. Run \`kvctl cluster grow-shards ${wantedShards}\``;
   return {
     nodes,
     wantedNodes,

@@ -69,7 +69,7 @@ export class Autoscaler {
       } catch (error) {
         if (!hasCode(error, failoverCodes)) throw error;
         this.wish = undefined;
-        this.logState(`no answer from the cluster at the moment (${error.code})`);
+        this.logState(`the cluster does not respond (${error.code}); retrying`);
       }
       await pauseUnlessAborted(clock, pollMs, signal);
     }
@@ -79,7 +79,7 @@ export class Autoscaler {
     const { clock, signal, look, keptStep, say } = this.parts;
     if (!this.isStepKnown) {
       this.noteStep(await keptStep());
-      if (this.step !== undefined) say(`going on with what was begun: ${stepWords(this.step)}`);
+      if (this.step !== undefined) say(`resuming an unfinished step: ${stepWords(this.step)}`);
     }
     if (clock.nowMs() < this.backoffUntilMs) return;
     const seen = await look();
@@ -134,7 +134,7 @@ export class Autoscaler {
     if (this.wish?.action !== action) {
       this.wish = { action, sinceMs: parts.clock.nowMs() };
       this.logState(
-        `${why}: a node ${action === 'add' ? 'comes' : 'goes'} if that lasts for ${formatDuration(calmMs)}`,
+        `${why}: a node will be ${action === 'add' ? 'added' : 'removed'} if that lasts for ${formatDuration(calmMs)}`,
       );
     }
     if (parts.clock.nowMs() - this.wish.sinceMs < calmMs) return;
@@ -156,7 +156,7 @@ export class Autoscaler {
       await this.parts.order(request);
     } catch (error) {
       if (!isRingraftError(error, 'BAD_REQUEST') && !isRingraftError(error, 'NOT_FOUND')) throw error;
-      this.logState(`the manager refuses to ${request.op}: ${error.message}`);
+      this.logState(`the manager refused to ${request.op} the node: ${error.message}`);
     }
   }
 
@@ -166,13 +166,13 @@ export class Autoscaler {
     const { node } = step;
     // A failed addition becomes a removal, because a machine may have been started anyway.
     const undo = (why: string): Promise<void> =>
-      this.keep({ ...step, action: 'remove' }, `${why}; what there may be of ${node} will be removed`);
+      this.keep({ ...step, action: 'remove' }, `${why}; ${node} will be removed in case it was started`);
     if (nodeIn(view, node) !== undefined) return this.keep(undefined, `${node} has joined`);
     if (step.action === 'await') {
       if (clock.nowMs() - this.stepSinceMs < stepTimeoutMs) return;
       return undo(`${node} has not joined within ${formatDuration(stepTimeoutMs)}`);
     }
-    if (upNodes(view).length >= maxNodes) return undo(`there are ${maxNodes} nodes by now`);
+    if (upNodes(view).length >= maxNodes) return undo(`the cluster has reached the maximum of ${maxNodes} nodes`);
     const failure = await runCommand('add', step);
     if (signal.aborted) return;
     if (failure === undefined) return this.keep({ ...step, action: 'await' }, `waiting for ${node} to join`);
@@ -183,13 +183,13 @@ export class Autoscaler {
   private async remove(step: Step, seen: Seen): Promise<void> {
     const node = nodeIn(seen.view, step.node);
     if (hasSiblings(seen.view, step.node))
-      return this.keep(undefined, `${step.node} shares its machine with other nodes, and stays`);
+      return this.keep(undefined, `${step.node} shares its machine with other nodes, so it is not removed`);
     if (node === undefined) return this.endMachine(step);
     // The node was recommissioned, joined late, or was never told to drain. Its removal is decided again from scratch.
-    if (node.condition === 'up') return this.keep(undefined, `${node.id} is up, and stays`);
+    if (node.condition === 'up') return this.keep(undefined, `${node.id} is in service, so it is not removed`);
     const need = this.needFor(node, seen);
     if (need !== undefined) {
-      this.logState(`calling off the drain of ${node.id}: ${need}`);
+      this.logState(`cancelling the drain of ${node.id}: ${need}`);
       return this.order({ op: 'recommission', node: node.id });
     }
     if (node.condition === 'draining') return this.logState(`waiting until ${node.id} is drained`);
@@ -203,9 +203,9 @@ export class Autoscaler {
     const isTooFew = others < minNodesOf(seen, this.policy);
     // Cancelling the removal of a dead node helps only in that it ends this step, so that another node can be added.
     if (node.liveness !== 'alive')
-      return isTooFew && node.condition === 'draining' ? 'too few others are up' : undefined;
+      return isTooFew && node.condition === 'draining' ? 'too few other nodes are up' : undefined;
     if (node.condition === 'down') return undefined;
-    if (isTooFew) return 'too few others are up';
+    if (isTooFew) return 'too few other nodes are up';
     // One node of slack is allowed, because moving the replicas is load too.
     if (adviceFor(seen, this.policy.targets).wantedNodes > others + 1) return 'the load has risen';
     return obstacleToFewer(seen.view);
@@ -222,7 +222,7 @@ export class Autoscaler {
       return say(`${failed}; it runs again in ${formatDuration(failureBackoffMs)}`);
     await this.keep(
       undefined,
-      `${failed}; giving up: ${step.node} is out of the cluster, but its machine may still run`,
+      `${failed}; giving up: ${step.node} has left the cluster, but its machine may still be running. Stop it manually`,
     );
   }
 }

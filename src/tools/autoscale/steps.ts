@@ -93,10 +93,10 @@ function leaver({ view, replication }: Seen, policy: Policy): NodeView | undefin
 
 function fewer(seen: Seen, policy: Policy, why: string): Choice {
   const [problem] = seen.view.problems;
-  if (problem !== undefined) return { why: `no node goes while there is a problem: ${problem}` };
+  if (problem !== undefined) return { why: `no node is removed while there is a problem: ${problem}` };
   const node = leaver(seen, policy);
   if (node !== undefined) return { step: removal(node), why };
-  return { why: `${why}, but no node called ${policy.prefix}-NUMBER can go` };
+  return { why: `${why}, but no node named ${policy.prefix}-NUMBER can be removed` };
 }
 
 export function nextStep(seen: Seen, policy: Policy, { nodes, wantedNodes }: Advice): Choice {
@@ -107,15 +107,16 @@ export function nextStep(seen: Seen, policy: Policy, { nodes, wantedNodes }: Adv
   if (nodes < minNodes) return { step: addition(view, policy), why: `${there}, and ${minNodes} is the minimum` };
   if (movesLeft(view) > 0 || view.nodes.some(({ condition }) => condition === 'draining'))
     return { why: `${there}; replicas are being moved` };
-  if (view.load?.isComplete !== true) return { why: `${there}; the manager has only just begun to hear of the load` };
-  const why = `${there}, and the load wants ${wantedNodes}`;
+  if (view.load?.isComplete !== true) return { why: `${there}; the manager is still collecting load reports` };
+  const why = `${there}, and the load needs ${wantedNodes}`;
   if (wantedNodes > nodes && nodes < policy.maxNodes) return { step: addition(view, policy), why };
   const lost = view.nodes.find(
     ({ id, condition, replicas }) =>
       isOwn(id, policy) && !hasSiblings(view, id) && condition === 'down' && replicas === 0,
   );
-  if (lost !== undefined) return { step: removal(lost), why: `${lost.id} is down, and others have what it held` };
-  if (wantedNodes > nodes) return { why: `${there}; the load wants more, but ${policy.maxNodes} is the maximum` };
-  if (wantedNodes === nodes) return { why: `${there}, as the load wants` };
+  if (lost !== undefined)
+    return { step: removal(lost), why: `${lost.id} is down, and its replicas have been rebuilt on other nodes` };
+  if (wantedNodes > nodes) return { why: `${there}; the load needs more, but ${policy.maxNodes} is the maximum` };
+  if (wantedNodes === nodes) return { why: `${there}, which matches the load` };
   return nodes > minNodes ? fewer(seen, policy, why) : { why: `${there}, which is the minimum` };
 }

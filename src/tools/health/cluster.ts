@@ -32,7 +32,7 @@ function judgeFirstRelease({ map, nodes }: ClusterHealth): readonly ClusterFindi
   return outdated.map(({ id }) => ({
     type: 'reported',
     severity: 'problem',
-    text: `${id} speaks feature level 1, the cluster needs ${levelOf(map)}: it gets no data until its kvd is updated`,
+    text: `${id} supports only feature level 1, but the cluster requires ${levelOf(map)}. It gets no data until you upgrade its kvd`,
   }));
 }
 

@@ -45,11 +45,11 @@ export function receiversOf(reporters: readonly Reporter[]): ReceiversView {
   const reasons = [...new Set(running.flatMap((node) => reasonOf(node) ?? []))];
   const isEveryNode = nodes.length > 1 && nodes.length === reporters.length;
   const parts = [
-    isEveryNode ? 'all nodes' : nodes.length === 0 ? 'none that responds' : shortList(nodes),
+    isEveryNode ? 'all nodes' : nodes.length === 0 ? 'none reachable' : shortList(nodes),
     ...labelled('standbys', standbys),
     ...labelled('JetStream writes', writers),
     ...labelled('cut off', withdrawn),
-    ...labelled('outvoted connections', [...new Set(running.flatMap(({ outvoted = [] }) => outvoted))]),
+    ...labelled('unresponsive connections', [...new Set(running.flatMap(({ outvoted = [] }) => outvoted))]),
     ...reasons.map((reason) => `${shortList(where((node) => reasonOf(node) === reason))} cannot stand by: ${reason}`),
   ];
   return { nodes, standbys, message: parts.join('; ') };

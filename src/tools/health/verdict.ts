@@ -214,7 +214,7 @@ function replacementSentences(seen: Seen): readonly string[] {
     ...about(whose('noMajority'), (who) => `Shards without a majority cannot move off ${who}.`),
     ...about(
       whose('possible').filter(isWaitedFor),
-      (who) => `Other nodes replace ${who} after ${formatAge(map.settings.downAfterMs)} of absence.`,
+      (who) => `Other nodes replace ${who} after ${formatAge(map.settings.downAfterMs)} of downtime.`,
     ),
     ...about(
       whose('possible').filter((id) => !isWaitedFor(id)),

@@ -181,7 +181,10 @@ export class NextMap {
     );
     const home = free[id % free.length];
     if (home === undefined)
-      throw new RingraftError('BUSY', `every survivor is still splitting shard ${id} off another one`);
+      throw new RingraftError(
+        'BUSY',
+        `cannot place shard ${id}: every surviving node is still splitting it from another shard. Run the command again shortly`,
+      );
     return home.nodeId;
   }
 }

@@ -72,7 +72,7 @@ export class Recovery {
     const attempt = randomId(random).toString('hex');
     const plan = await this.frozenPlan(shown, attempt).catch((cause: unknown) => {
       if (!isRingraftError(cause)) throw cause;
-      const message = `${cause.message}. Nothing was recovered; nodes that were frozen restart within ${maxFrozenMs / 1000} s`;
+      const message = `${cause.message}. Nothing was recovered; nodes that were paused for the recovery restart within ${maxFrozenMs / 1000} s`;
       throw new RingraftError(cause.code, message, { cause });
     });
     const next = new NextMap(plan, random).build(clock.wallMs());
@@ -82,7 +82,7 @@ export class Recovery {
     );
     // One acknowledgement is enough. A node that has already restarted after the first request refuses a retry.
     await Promise.any(commits).catch((error: AggregateError) => {
-      throw afterEffect(error.errors[0], 'the recovery may have begun; run the command again');
+      throw afterEffect(error.errors[0], 'the recovery may have started; run the command again');
     });
     await Promise.allSettled(commits);
     return plan;

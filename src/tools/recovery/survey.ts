@@ -60,7 +60,7 @@ export async function askSurvivor(
       if (clock.nowMs() < deadlineMs) await pause(clock, pauseMs);
       else if (!hasCode(error, noResponseCodes)) throw error;
       else
-        throw new RingraftError('UNREACHABLE', `${nodeId} does not answer: start it, or add it to --lost`, {
+        throw new RingraftError('UNREACHABLE', `${nodeId} does not respond. Start it, or add it to --lost`, {
           cause: error,
         });
     }
@@ -86,7 +86,7 @@ export async function checkSilent({ client }: SurveyParts, lost: readonly NodeId
   if (running.length > 0)
     throw new RingraftError(
       'CONFLICT',
-      `${running.join(', ')} answered: a node that runs is not lost. Stop it, or take it out of --lost`,
+      `--lost names nodes that are still running: ${running.join(', ')}. Stop them, or remove them from --lost`,
     );
 }
 
@@ -105,7 +105,10 @@ async function mapOf(parts: SurveyParts, nodeId: NodeId, known: ClusterMap): Pro
     throw error;
   });
   if ('newestMap' in answer) return answer.newestMap;
-  throw new RingraftError('BAD_REQUEST', `${nodeId} did not answer with a map`);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `invalid response from ${nodeId}: the cluster map is missing. Check that kvctl and the node run the same release`,
+  );
 }
 
 /**
@@ -133,11 +136,17 @@ export async function findSurvivors(
     // Only the nodes in the newest map have to respond.
     for (const id of nodeIds) if (silent.has(id)) throw silent.get(id);
     if (nodeIds.length === 0)
-      throw new RingraftError('BAD_REQUEST', '--lost names every node: restore a backup into a new cluster');
+      throw new RingraftError(
+        'BAD_REQUEST',
+        '--lost names every node, so there is nothing to recover from. Restore a backup into a new cluster',
+      );
     checkLevel(newest);
     const behind = nodeIds.filter((id) => generationOf(maps.get(id) as ClusterMap) !== generationOf(newest));
     if (behind.length > 0)
-      throw new RingraftError('BUSY', `${behind.join(', ')} has not heard of the last recovery yet`);
+      throw new RingraftError(
+        'BUSY',
+        `the previous recovery has not reached ${behind.join(', ')} yet. Run the command again shortly`,
+      );
     return { map: newest, nodeIds };
   }
 }
@@ -149,7 +158,11 @@ export async function surveyNode(parts: SurveyParts, nodeId: NodeId, attempt?: s
     const from = (replicas.at(-1)?.shardId ?? -1) + 1;
     const request = { op: 'recovery', step: 'replicas', from, ...(attempt === undefined ? {} : { attempt }) } as const;
     const answer = await askSurvivor(parts, nodeId, request);
-    if (!('replicas' in answer)) throw new RingraftError('BAD_REQUEST', `${nodeId} did not answer with its replicas`);
+    if (!('replicas' in answer))
+      throw new RingraftError(
+        'BAD_REQUEST',
+        `invalid response from ${nodeId}: the list of replicas is missing. Check that kvctl and the node run the same release`,
+      );
     for (const replica of answer.replicas) replicas.push(replica);
     if (!answer.more) return { nodeId, incarnation: answer.incarnation, replicas };
   }

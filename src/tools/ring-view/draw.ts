@@ -109,8 +109,8 @@ export function drawRing({ nodes, shards }: Layout, columns: number, colors: Col
   }
   lines.push(
     cells.shardsPerCell === 1
-      ? `${leads} should lead   ${holds} has a replica   ${nothing} has none`
-      : `replicas of ${cells.shardsPerCell} shards a cell: ${shades[0]} none ${shades.slice(1).join(' ')} all`,
+      ? `${leads} preferred leader   ${holds} replica   ${nothing} no replica`
+      : `replicas per ${cells.shardsPerCell} shards: ${shades[0]} none ${shades.slice(1).join(' ')} all`,
   );
   return `${lines.join('\n')}\n`;
 }

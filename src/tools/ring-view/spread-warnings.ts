@@ -35,16 +35,18 @@ function ofHosts(map: ClusterMap, up: readonly MapNode[]): readonly string[] {
   const hosts = new Set(up.map(hostOf)).size;
   const why =
     hosts < map.replication
-      ? `: ${map.replication} replicas need as many hosts, there ${hosts === 1 ? 'is' : 'are'} ${hosts}`
+      ? `. Separating the replicas requires ${map.replication} hosts, but the cluster has ${hosts}`
       : '';
-  const cost = isFatal ? ', and stop when it is lost' : '';
+  const cost = isFatal ? ', and become unavailable if it fails' : '';
   return [`${crowded.length} of ${all.length} shards have several replicas on one host (${names})${cost}${why}`];
 }
 
 function ofRegions(map: ClusterMap, up: readonly MapNode[]): readonly string[] {
   const unnamed = up.filter(({ region }) => region === undefined).map(({ id }) => id);
   if (unnamed.length > 0 && unnamed.length < up.length) {
-    return [`replicas are not spread over regions while some nodes name none: ${listed(unnamed)}`];
+    return [
+      `replicas are not spread over regions, because some nodes have no region: ${listed(unnamed)}. Set it with \`kvctl node set NODE --region NAME\``,
+    ];
   }
   if (
     regionsOf(map.nodes.filter(({ condition, region }) => condition !== 'drained' && region !== undefined)).length === 0
@@ -59,10 +61,10 @@ function ofRegions(map: ClusterMap, up: readonly MapNode[]): readonly string[] {
   const regions = new Set(up.map(({ region }) => region)).size;
   const why =
     regions < minRegions || map.replication < minRegions
-      ? `: it takes ${minRegions} regions and as many replicas to bear that, and the cluster has ${counted(regions, 'region')} and ${counted(map.replication, 'replica')}`
+      ? `. Surviving that requires ${minRegions} regions and ${minRegions} replicas, but the cluster has ${counted(regions, 'region')} and ${counted(map.replication, 'replica')}`
       : '';
   return [
-    `${holding.length} of ${all.length} shards have their majority in one region (${listed(holding)}), and stop when it is lost${why}`,
+    `${holding.length} of ${all.length} shards have their majority in one region (${listed(holding)}), and become unavailable if it fails${why}`,
   ];
 }
 
@@ -72,7 +74,9 @@ function ofPlaces(up: readonly MapNode[]): readonly string[] {
   const torn = hosts.filter((nodes) => groupsOf(nodes, ({ region, zone }) => `${region} ${zone}`).length > 1);
   if (torn.length === 0 || hosts.length === 1) return [];
   const names = listed(torn.map(([node]) => node?.host as string));
-  return [`nodes of one host name different zones or regions (${names}): it counts as where its first node is`];
+  return [
+    `nodes on the same host (${names}) have different zones or regions, so those of its first node apply. Correct them with \`kvctl node set\``,
+  ];
 }
 
 export function spreadWarnings(map: ClusterMap): readonly string[] {
@@ -82,6 +86,10 @@ export function spreadWarnings(map: ClusterMap): readonly string[] {
     ...ofHosts(map, up),
     ...ofRegions(map, up),
     ...ofPlaces(up),
-    ...(absent.length === 0 ? [] : [`leaderRegions names ${listed(absent)}, where the cluster has no node`]),
+    ...(absent.length === 0
+      ? []
+      : [
+          `leaderRegions names ${listed(absent)}, where the cluster has no node. Correct it with \`kvctl cluster set\``,
+        ]),
   ];
 }

@@ -85,7 +85,7 @@ t.test('Node release lines', { skip: isLinuxX64 ? false : 'npm has builds under 
       }
       for (const line of lines) {
         const said = await visit(t, { ...cluster, node: nodeIn(directory, line), kvctl }, keys);
-        t.match(said, 'the state is kept in LevelDB, not RocksDB: n1, n2, n3');
+        t.match(said, 'nodes that use LevelDB instead of RocksDB: n1, n2, n3');
       }
     });
 
@@ -94,7 +94,7 @@ t.test('Node release lines', { skip: isLinuxX64 ? false : 'npm has builds under 
       process.env.ROCKSDB_PREBUILD = home;
       t.teardown(() => delete process.env.ROCKSDB_PREBUILD);
       const said = await visit(t, { node: process.execPath, kvctl, home, engine: 'classic-level' }, []);
-      t.match(said, 'the state is kept in LevelDB, not RocksDB: n1, n2, n3');
+      t.match(said, 'nodes that use LevelDB instead of RocksDB: n1, n2, n3');
     });
   }),
 );

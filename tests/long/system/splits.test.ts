@@ -79,7 +79,7 @@ t.test('two shards become twelve under load', async (t) => {
   t.strictSame(await load.verify(reader), [], 'nothing written meanwhile is lost or there twice');
   t.strictSame(await differences(old, stored), [], 'the client that was there before sees what was stored');
   t.equal(String((await client.get('carts', 'key-0049'))?.value), 'key-0049');
-  t.equal(await kvctl('shard', 'check'), 'the replicas of every shard hold the same\n');
+  t.equal(await kvctl('shard', 'check'), 'the replicas of every shard match\n');
   t.equal(await client.count('carts'), 50);
 
   await kvctl('backup', 'create', backups);

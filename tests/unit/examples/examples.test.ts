@@ -73,7 +73,7 @@ test('figures and the width of columns may differ, words may not', (t) => {
 });
 
 test('progress lines that only a slow command prints may be added', (t) => {
-  t.true(isSame('n1 is ready', 'waiting  n1 is not ready: it does not answer\nn1 is ready'));
+  t.true(isSame('n1 is ready', 'waiting  n1 is not ready: it does not respond\nn1 is ready'));
   t.true(isSame('1 key', 'backup    0 %  0 of 16 shards  0 keys\nbackup  100 %  16 of 16 shards  1 key\n1 key'));
   t.false(isSame('one', 'backup is mine\none'));
   t.false(isSame('one', 'waiting for another `kvctl up` ...\none'));

@@ -39,7 +39,7 @@ function policyOf(args: Arguments): Policy {
   const minNodes = parseCount(text(args, 'min'), '--min', 1);
   const prefix = text(args, 'prefix');
   if (!isNodeId(prefix) || prefix.length > maxPrefixLength)
-    throw bad(`--prefix is lower-case letters, digits, - and _, at most ${maxPrefixLength} of them, not ${prefix}`);
+    throw bad(`--prefix must be at most ${maxPrefixLength} lower-case letters, digits, - and _, not ${prefix}`);
   return {
     minNodes,
     maxNodes: parseCount(text(args, 'max'), '--max', minNodes),
@@ -55,22 +55,25 @@ function policyOf(args: Arguments): Policy {
 function commandsOf(args: Arguments): Commands {
   const [add = '', remove = ''] = [optionalText(args, 'add'), optionalText(args, 'remove')];
   if (add.trim() !== '' && remove.trim() !== '') return { add, remove };
-  throw bad('--add and --remove are the commands that start and end a node; only --dry-run needs neither');
+  throw bad(
+    'autoscale requires --add and --remove, the shell commands that start and stop a node. To preview without them, use --dry-run',
+  );
 }
 
 /** Rejects a cluster, policy or bucket that autoscaling cannot work with, before anything changes. */
 async function checkCluster(context: Context, seen: Seen, policy: Policy): Promise<void> {
   const { replication } = seen;
-  if (policy.minNodes < replication) throw bad(`--min is at least ${replication}: each shard has so many replicas`);
+  if (policy.minNodes < replication)
+    throw bad(`--min must be at least ${replication}, the replication factor of the cluster`);
   const client = await context.connect();
   const { nodes } = await fetchMap(client, context.timeoutMs);
   if (nodes.some(({ region }) => region !== undefined))
-    throw bad('the cluster has regions, and autoscale chooses by zones alone');
+    throw bad('autoscale does not support clusters with regions. Add and remove nodes manually');
   const { bucket } = await fetchBucket(client, context.cluster, context.args.bucket, context.timeoutMs);
   const { name, mode, ttlMs, maxBytes } = bucket;
   if (mode === 'leaderless' || ttlMs > 0 || maxBytes !== undefined)
     throw bad(
-      `bucket ${name} is leaderless, bounded or lets keys expire: name another with --bucket, for the step that is under way`,
+      `autoscale cannot store its state in bucket ${name}, which is leaderless or has a TTL or size limit. Choose another with --bucket`,
     );
 }
 
@@ -89,7 +92,8 @@ async function keptStep(context: Context, policy: Policy): Promise<Step | undefi
 async function printNextStep(context: Context, seen: Seen, policy: Policy): Promise<void> {
   const advice = adviceFor(seen, policy.targets);
   const begun = await keptStep(context, policy);
-  const { step, why } = begun === undefined ? nextStep(seen, policy, advice) : { step: begun, why: 'that was begun' };
+  const { step, why } =
+    begun === undefined ? nextStep(seen, policy, advice) : { step: begun, why: 'this step is already in progress' };
   const verdict = `would ${step === undefined ? 'do nothing' : stepWords(step)}: ${why}`;
   const lines = [verdict, ...advice.reasons.map((reason) => `  ${reason}`), ...advice.hints];
   const isJson = context.args.output === 'json';
@@ -136,7 +140,7 @@ async function partsFor(context: Context, policy: Policy, commands: Commands, he
 async function acquireLock(context: Context): Promise<Held | undefined> {
   const { clock, signal } = context;
   const waitNotice = clock.after(2 * retryMs, () =>
-    loggerFor(context)(`waiting for the lock ${lockName}: one autoscaler acts at a time`),
+    loggerFor(context)(`waiting for the lock ${lockName}: only one autoscaler can be active at a time`),
   );
   try {
     while (!signal.aborted) {
@@ -160,7 +164,8 @@ async function scaleUntilStopped(context: Context, policy: Policy, commands: Com
     } finally {
       await releaseQuietly(held);
     }
-    if (!context.signal.aborted) loggerFor(context)(`the lock ${lockName} was lost`);
+    if (!context.signal.aborted)
+      loggerFor(context)(`lost the lock ${lockName}; scaling pauses until it is acquired again`);
   }
 }
 

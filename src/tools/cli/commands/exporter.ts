@@ -23,21 +23,25 @@ function clusterGauges(health: ClusterHealth, view: ClusterView | undefined): Cl
   const findings = view === undefined ? [] : judgeManagedCluster(view, health);
   const problems = findings.filter(({ severity }) => severity === 'problem').length;
   return [
-    { name: 'nodes', help: 'Nodes of the cluster', value: map.nodes.length },
-    { name: 'shards', help: 'Shards of the cluster', value: map.shards.length },
-    { name: 'shards_without_leader', help: 'Shards that no node that answers leads', value: unled.length },
-    { name: 'margin', help: 'Nodes that may fail before a shard stops; -1: one has stopped', value: margin },
+    { name: 'nodes', help: 'Nodes in the cluster', value: map.nodes.length },
+    { name: 'shards', help: 'Shards in the cluster', value: map.shards.length },
+    { name: 'shards_without_leader', help: 'Shards without a reachable leader', value: unled.length },
+    {
+      name: 'margin',
+      help: 'Node failures that the cluster can survive; -1 if a shard is already unavailable',
+      value: margin,
+    },
     {
       name: 'shards_under_replicated',
       help: 'Shards with fewer caught-up replicas than configured',
       value: underReplicated.length,
     },
-    { name: 'managed', help: '1 while a node manages the cluster', value: view === undefined ? 0 : 1 },
+    { name: 'managed', help: '1 if the cluster has a manager, otherwise 0', value: view === undefined ? 0 : 1 },
     ...(view === undefined
       ? []
       : [
           { name: 'moves', help: 'Replicas that are being moved', value: view.moves.length },
-          { name: 'problems', help: 'Problems that `kvctl cluster status` names', value: problems },
+          { name: 'problems', help: 'Problems that `kvctl cluster status` reports', value: problems },
         ]),
   ];
 }

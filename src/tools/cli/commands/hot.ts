@@ -30,20 +30,18 @@ async function run(context: Context): Promise<number> {
     return exitCodes.ok;
   }
   if (traffic.shards.length === 0) {
-    await write(io.out, 'nobody asks for anything, or too little to tell\n');
+    await write(io.out, 'too little traffic in the last 30 seconds to find hot keys or shards\n');
     return exitCodes.ok;
   }
   const colors = colorsFor(io.out, io.env);
   const keyRows = keys.slice(0, maxKeys).map((one) => [shown(one.key), one.bucket, ...ratesIn(one)]);
   const shardRows = traffic.shards.slice(0, maxShards).map((one) => [String(one.shardId), ...ratesIn(one)]);
   const parts = [
-    keys.length === 0
-      ? 'no key stands out\n'
-      : table([{ name: 'KEY' }, { name: 'BUCKET' }, ...rateColumns], keyRows, colors),
+    keys.length === 0 ? 'no hot keys\n' : table([{ name: 'KEY' }, { name: 'BUCKET' }, ...rateColumns], keyRows, colors),
     '\n',
     table([{ name: 'SHARD' }, ...rateColumns], shardRows, colors),
     ...(advice.length === 0 ? [] : ['\n', ...advice.map((sentence) => `${sentence}\n`)]),
-    ...(silent.length === 0 ? [] : [`\n${silent.join(', ')} did not say\n`]),
+    ...(silent.length === 0 ? [] : [`\nno response from ${silent.join(', ')}, so these results may be incomplete\n`]),
   ];
   await write(io.out, parts.join(''));
   return exitCodes.ok;

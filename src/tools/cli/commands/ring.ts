@@ -43,7 +43,7 @@ async function print({ io, args }: Context, layout: Layout, show: { shards: bool
   await write(io.out, table(columns, rows, colors));
   if (layout.leaving.size > 0) {
     const verb = layout.leaving.size === 1 ? 'is' : 'are';
-    await write(io.out, `${counted(layout.leaving.size, 'shard')} ${verb} being moved: \`kvctl shard moves\`\n`);
+    await write(io.out, `${counted(layout.leaving.size, 'shard')} ${verb} being moved; see \`kvctl shard moves\`\n`);
   }
   if (show.draw) await write(io.out, `\n${drawRing(layout, Math.min(io.out.columns ?? defaultColumns, 120), colors)}`);
   if (!show.shards) return;
@@ -74,7 +74,7 @@ export const ring: Command = {
         type: 'boolean',
         describe: 'Compute the placement of a new cluster from the configuration, without connecting',
       })
-      .example('$0 ring', 'show the target and actual share of each node')
+      .example('$0 ring', 'show the target (WANTED) and actual (HELD) share of each node')
       .example('$0 ring --draw', 'also draw the ring')
       .example('$0 ring --offline -c five.json', 'show the placement of a cluster that is not running yet')
       .example('$0 ring plan --add n4:d', 'preview the effect of a fourth node'),

@@ -44,9 +44,12 @@ async function run(context: Context): Promise<number> {
   const columns = names.map((name) => ({ name, right: name === 'TOOK' }));
   await write(
     io.out,
-    cells.length === 0 ? 'nothing was asked for lately\n' : table(columns, cells, colorsFor(io.out, io.env)),
+    cells.length === 0
+      ? 'no operations were recorded in the last hour\n'
+      : table(columns, cells, colorsFor(io.out, io.env)),
   );
-  if (silent.length > 0) io.err.write(`kvctl: ${silent.join(', ')} did not say\n`);
+  if (silent.length > 0)
+    io.err.write(`kvctl: no response from ${silent.join(', ')}, so these results may be incomplete\n`);
   return exitCodes.ok;
 }
 

@@ -305,7 +305,7 @@ function drawShards(shards: Found['shards'], colors: Colors): string {
 const differingLines = (nodes: readonly NodeRow[]): readonly string[] =>
   nodes
     .flatMap(({ differing }) => differing)
-    .map(({ shardId, ...sides }) => `the replicas do not hold the same. shard ${shardId}: ${differenceText(sides)}`);
+    .map(({ shardId, ...sides }) => `the replicas of shard ${shardId} differ: ${differenceText(sides)}`);
 
 const damageLines = (nodes: readonly NodeRow[]): readonly string[] =>
   nodes.flatMap(({ id, damaged }) =>
@@ -377,7 +377,8 @@ function drawn({ found, conditions }: Seen, { withShards, withMemory }: Wanted, 
     `cluster ${cluster}, ${led}\n`,
     drawNodes(nodes, conditions, colors),
     withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
-    `leaders: ${found.leaders.message}\n`,
+    // The message describes the cluster map, which cannot change without a majority and may name stopped nodes.
+    `leaders: ${leaderless === shards.length ? 'none' : found.leaders.message}\n`,
     `receivers: ${found.receivers.message}\n`,
     engineLine(nodes),
     found.clusterId === null ? '' : `cluster id: ${found.clusterId}\n`,
@@ -406,7 +407,7 @@ export const status: Command = {
     parser
       .option('check', { type: 'boolean', describe: 'Exit with the verdict: 0 if healthy, 1 if degraded, 5 if down' })
       .option('shards', { type: 'boolean', describe: 'Also list every shard with its replicas' })
-      .option('memory', { type: 'boolean', describe: 'Show what the memory of every node is made of' }),
+      .option('memory', { type: 'boolean', describe: 'Show a breakdown of the memory use of every node' }),
   async run(context, args) {
     const { out, env } = context.io;
     const seen = await look(context);

@@ -26,7 +26,7 @@ export const ui: Command = {
     const console = await openConsole({ client, clock, timeoutMs, changes }, port);
     try {
       await write(io.out, `${console.url}\n`);
-      io.err.write('open this address in a browser on this machine; Ctrl-C ends the console\n');
+      io.err.write('open this address in a browser on this machine; Ctrl-C stops the console\n');
       await context.untilStopped();
     } finally {
       await console.close();

@@ -13,5 +13,8 @@ export const arcText = ({ id, arcStart, arcEnd }: MapShard): string =>
 export function parsePosition(text: string, what: string): number {
   const digits = /^(?:0x)?([0-9a-f]{8})$/i.exec(text.trim())?.[1];
   if (digits !== undefined) return Number.parseInt(digits, 16);
-  throw new RingraftError('BAD_REQUEST', `${what} is a position of eight hex digits, such as 6c000000, not ${text}`);
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `${what} must be a ring position of eight hex digits, such as 6c000000, not ${text}`,
+  );
 }

@@ -23,43 +23,43 @@ function parseWord<Word extends string>(text: string, name: string, words: reado
 const settings: Settings = {
   downAfterMs: {
     name: 'downAfter',
-    meaning: 'a node that is gone for so long is replaced',
+    meaning: 'how long a node may be unreachable before its replicas are rebuilt elsewhere',
     parse: (text) => parseDuration(text),
     format: formatDuration,
   },
   maxMoves: {
     name: 'maxMoves',
-    meaning: 'replicas that are moved at the same time',
+    meaning: 'maximum number of replicas that move at the same time',
     parse: (text) => parseCount(text, 'maxMoves', 1),
     format: String,
   },
   snapshotBytesPerSecond: {
     name: 'snapshotBytesPerSecond',
-    meaning: 'what one node sends of snapshots, at most',
+    meaning: 'maximum rate at which a node sends Raft snapshots to other nodes',
     parse: parseSize,
     format: formatSize,
   },
   leaderZones: {
     name: 'leaderZones',
-    meaning: 'zones that leaders should be in, the most wanted first; empty: anywhere',
+    meaning: 'preferred zones for leaders, in order of preference; empty: any zone',
     parse: (text) => (text === '' ? [] : text.split(',').map((zone) => parseZone(zone, 'leaderZones'))),
     format: (zones) => zones.join(','),
   },
   leaderRegions: {
     name: 'leaderRegions',
-    meaning: 'regions that leaders should be in, the most wanted first; they go before zones',
+    meaning: 'preferred regions for leaders, in order of preference; takes precedence over leaderZones',
     parse: (text) => (text === '' ? [] : text.split(',').map((region) => parseZone(region, 'leaderRegions', 'region'))),
     format: (regions) => regions.join(','),
   },
   rebalance: {
     name: 'rebalance',
-    meaning: 'off: replicas leave nodes that go, but are not moved for the sake of balance',
+    meaning: 'on: move replicas to balance the nodes; off: move them only off drained or failed nodes',
     parse: (text) => parseSwitch(text, 'rebalance'),
     format: (value) => (value ? 'on' : 'off'),
   },
   minShards: {
     name: 'minShards',
-    meaning: 'the widest shard is split until there are so many',
+    meaning: 'minimum number of shards; the widest shards are split to reach it',
     parse: (text) => parseCount(text, 'minShards', 0),
     format: String,
   },
@@ -71,10 +71,10 @@ const settings: Settings = {
   },
   replication: {
     name: 'replication',
-    meaning: 'replicas of every shard: 1, 3 or 5',
+    meaning: 'number of replicas of every shard: 1, 3 or 5',
     parse(text) {
       if (['1', '3', '5'].includes(text)) return Number(text);
-      throw new RingraftError('BAD_REQUEST', `replication is 1, 3 or 5, not ${JSON.stringify(text)}`);
+      throw new RingraftError('BAD_REQUEST', `replication must be 1, 3 or 5, not ${JSON.stringify(text)}`);
     },
     format: String,
   },
@@ -86,19 +86,20 @@ const settings: Settings = {
   },
   receivers: {
     name: 'receivers',
-    meaning: 'auto: one node receives requests where possible; all: every node does, and JetStream writes can swap',
+    meaning:
+      'auto: one node receives requests where possible; all: every node does, and JetStream writes can be reordered',
     parse: (text) => parseWord(text, 'receivers', receiversSettings),
     format: String,
   },
   leadersByLoad: {
     name: 'leadersByLoad',
-    meaning: 'off: leaders are spread by their number alone, however busy their shards are',
+    meaning: 'on: spread leaders by the load of their shards; off: only by their number',
     parse: (text) => parseSwitch(text, 'leadersByLoad'),
     format: (value) => (value ? 'on' : 'off'),
   },
   level: {
     name: 'level',
-    meaning: 'the feature level stays at this one; newest: it rises once every node speaks the next',
+    meaning: 'highest feature level to use; newest: the highest that all nodes support',
     parse: (text) => (text === 'newest' ? 0 : parseCount(text, 'level', 1)),
     format: (value) => (value === 0 ? 'newest' : String(value)),
   },
@@ -137,7 +138,7 @@ function keyNamed(given: string): keyof ClusterSettings {
   if (key !== undefined) return key;
   const guess = closest(name, names);
   const hint = guess === undefined ? '' : `; did you mean ${guess}?`;
-  throw new RingraftError('BAD_REQUEST', `there is no setting ${given}${hint} (there are ${names.join(', ')})`);
+  throw new RingraftError('BAD_REQUEST', `unknown setting ${given}${hint} (valid settings: ${names.join(', ')})`);
 }
 
 type SchemaNode = {
@@ -154,7 +155,7 @@ function checkBounds(key: keyof ClusterSettings, value: unknown, text: string): 
   if (value >= minimum && value <= maximum) return;
   const { name, format } = settings[key] as Setting<number>;
   const [side, bound] = value < minimum ? (['least', minimum] as const) : (['most', maximum] as const);
-  throw new RingraftError('BAD_REQUEST', `${name} is at ${side} ${format(bound)}, not ${text}`);
+  throw new RingraftError('BAD_REQUEST', `${name} must be at ${side} ${format(bound)}, not ${text}`);
 }
 
 /** Parses assignments such as `maxMoves=8` or `down-after=30s`. */
@@ -162,7 +163,7 @@ export function parseSettings(given: readonly string[]): Partial<ClusterSettings
   const parsed: Partial<Record<keyof ClusterSettings, unknown>> = {};
   for (const assignment of given) {
     const at = assignment.indexOf('=');
-    if (at < 1) throw new RingraftError('BAD_REQUEST', `a setting is given as name=value, not ${assignment}`);
+    if (at < 1) throw new RingraftError('BAD_REQUEST', `a setting must have the form name=value, not ${assignment}`);
     const [name, text] = [assignment.slice(0, at), assignment.slice(at + 1)];
     const key = keyNamed(name);
     if (key in parsed) throw new RingraftError('BAD_REQUEST', `${settings[key].name} is given more than once`);

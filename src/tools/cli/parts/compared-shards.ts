@@ -62,8 +62,10 @@ export async function compareShards(
   const countDone = (): number => all.filter((id) => !led.isWaitingFor(id) && !leaderless.isWaitingFor(id)).length;
   const gauge = startGauge(context.io, 'comparing replicas', 'shards');
   const obstacle = (): string => {
-    if (led.order[0] !== undefined) return `shard ${led.order[0]} waits for its leader`;
-    return leaderless.order[0] === undefined ? '' : `leaderless copies of shard ${leaderless.order[0]} wait for a node`;
+    if (led.order[0] !== undefined) return `waiting for the leader of shard ${led.order[0]}`;
+    return leaderless.order[0] === undefined
+      ? ''
+      : `waiting for a node with a leaderless replica of shard ${leaderless.order[0]}`;
   };
   const look = async (): Promise<boolean> => {
     const order = { led: led.order, leaderless: leaderless.order };
@@ -73,7 +75,7 @@ export async function compareShards(
     gauge.show(countDone(), all.length, obstacle());
     return countDone() === all.length;
   };
-  const unmet = (): string => `${countDone()} of ${all.length} shards are compared`;
+  const unmet = (): string => `${countDone()} of ${all.length} shards have been compared`;
   const onSilence = (reason: string): void => gauge.show(countDone(), all.length, reason);
   try {
     const isDone = await waitUntil(context, { unmet, timeoutMs: limitMs, look, onSilence });

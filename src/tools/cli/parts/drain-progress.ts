@@ -7,6 +7,7 @@ import type { NodeView } from '../../../protocol/wire/index.js';
 import { fetchConfirmedHealth } from '../../health/index.js';
 import { startGauge } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
+import { livenessText } from './findings.js';
 
 export const toGo = ({ replicas, leaving }: NodeView): number => replicas + leaving;
 
@@ -21,7 +22,7 @@ export function leavingGauge(context: Context, what: string) {
     look(node: NodeView, copied: string): void {
       left = toGo(node);
       total = Math.max(total ?? 0, left);
-      const gone = node.liveness === 'alive' ? '' : `the node is ${node.liveness}`;
+      const gone = node.liveness === 'alive' ? '' : `the node is ${livenessText(node.liveness)}`;
       show(left === 0 ? '' : [copied, gone].filter((note) => note !== '').join('; '));
     },
     silent: show,

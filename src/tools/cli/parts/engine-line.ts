@@ -6,5 +6,5 @@ type NodeEngine = { readonly id: string; readonly engine: string | null | undefi
 /** Returns an empty string if no node uses LevelDB. */
 export function engineLine(nodes: readonly NodeEngine[]): string {
   const ids = nodes.filter(({ engine }) => (engine ?? 'rocksdb') !== 'rocksdb').map(({ id }) => id);
-  return ids.length === 0 ? '' : `the state is kept in LevelDB, not RocksDB: ${ids.join(', ')}\n`;
+  return ids.length === 0 ? '' : `nodes that use LevelDB instead of RocksDB: ${ids.join(', ')}\n`;
 }

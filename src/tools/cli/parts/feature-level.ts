@@ -3,14 +3,16 @@ import { firstFeatureLevel, maxLevelVariable, RingraftError } from '../../../bas
 import { shortList } from '../../../base/text/index.js';
 import type { ClusterView, LevelView } from '../../../protocol/wire/index.js';
 
-/** Formats the current level and, if a higher one exists, why it is not active yet: `1; 2 waits for n3 (speaks 1)`. */
+/** Formats the current level and, if a higher one exists, why it is not active yet: `1; 2 waits for n3 (supports 1)`. */
 export function levelText({ current, highest, heldAt, behind }: LevelView): string {
   if (current >= highest) return `${current}`;
-  if (heldAt !== null && heldAt <= current) return `${current}, held there`;
+  if (heldAt !== null && heldAt <= current) return `${current}, held by the setting level=${heldAt}`;
   const next = Math.min(heldAt ?? highest, highest);
   const waited = behind.filter(({ level }) => level === null || level < next);
-  if (waited.length === 0) return `${current}, about to be ${next}`;
-  const named = waited.map(({ node, level }) => `${node} (${level === null ? 'does not answer' : `speaks ${level}`})`);
+  if (waited.length === 0) return `${current}, about to rise to ${next}`;
+  const named = waited.map(
+    ({ node, level }) => `${node} (${level === null ? 'does not respond' : `supports ${level}`})`,
+  );
   return `${current}; ${next} waits for ${shortList(named)}`;
 }
 
@@ -18,7 +20,7 @@ export function levelText({ current, highest, heldAt, behind }: LevelView): stri
 export const noLevelsYet = ({ manager }: ClusterView): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
-    `${manager} manages the cluster and is of a version that knows no levels: update ${manager} and set it then. ` +
-      'The level does not rise before every node is updated. ' +
-      `To hold it without this setting, start the updated nodes with ${maxLevelVariable}=${firstFeatureLevel}`,
+    `cannot set level: the manager ${manager} runs a release without feature levels. Upgrade ${manager} first. ` +
+      'The level does not rise until every node is upgraded. ' +
+      `To hold it without this setting, start the upgraded nodes with ${maxLevelVariable}=${firstFeatureLevel}`,
   );

@@ -3,7 +3,13 @@
 import { assertNever, systemShardId } from '../../../base/index.js';
 import { counted, formatAge, formatBytes, listed, shortList } from '../../../base/text/index.js';
 import { notReadyText } from '../../../protocol/health/index.js';
-import { expiryWords, type LastBackup, openLeafPortWarning, slowDiskWords } from '../../../protocol/wire/index.js';
+import {
+  expiryWords,
+  type LastBackup,
+  type Liveness,
+  openLeafPortWarning,
+  slowDiskWords,
+} from '../../../protocol/wire/index.js';
 import type { BackupFinding, ClusterFinding, LastContact, NodeFinding } from '../../health/index.js';
 import type { Colors } from '../../terminal/index.js';
 import { strayText } from './stray-findings.js';
@@ -12,10 +18,21 @@ type Finding = BackupFinding | ClusterFinding | NodeFinding;
 type UnhealthyNode = Extract<ClusterFinding, { readonly type: 'nodeUnwell' }>;
 type PartlyReachable = Extract<NodeFinding, { readonly type: 'heardBySome' }>;
 
+const livenessTexts: Readonly<Record<Liveness, string>> = {
+  alive: 'alive',
+  suspect: 'missing heartbeats',
+  dead: 'unreachable',
+  left: 'stopped',
+  unknown: 'unknown to the manager',
+};
+
+/** Completes the sentence "n1 is ...". */
+export const livenessText = (liveness: Liveness): string => livenessTexts[liveness];
+
 function unwellText({ node, condition, liveness, lastHeardAgoMs, isBeingReplaced }: UnhealthyNode): string {
-  if (liveness === 'alive') return `${node} is ${condition} in the map, but alive`;
-  const heard = lastHeardAgoMs === null ? 'never heard' : `heard ${formatAge(lastHeardAgoMs)} ago`;
-  const what = { suspect: 'suspect', dead: 'dead', left: 'stopped', unknown: 'not known to the manager' }[liveness];
+  if (liveness === 'alive') return `${node} responds again, but is still marked ${condition} in the cluster map`;
+  const heard = lastHeardAgoMs === null ? 'never seen' : `last seen ${formatAge(lastHeardAgoMs)} ago`;
+  const what = livenessText(liveness);
   return `${node} is ${what}${isBeingReplaced ? ' and being replaced' : ''} (${heard})`;
 }
 
@@ -31,28 +48,27 @@ function shardsText(ids: readonly number[]): string {
 }
 
 const since = ({ heardAgoMs }: LastContact): string =>
-  heardAgoMs === null ? 'never' : `not for ${formatAge(heardAgoMs)}`;
+  heardAgoMs === null ? 'no contact yet' : `last contact ${formatAge(heardAgoMs)} ago`;
 
 function heardBySomeText({ node, hearing, deaf }: PartlyReachable): string {
-  const told = deaf.map((heard) => `${heard.by} does not (${since(heard)})`).join(', ');
-  const verb = hearing.length > 1 ? 'hear' : 'hears';
-  return `${hearing.join(', ')} ${verb} ${node}, ${told}: a link that works one way only?`;
+  const told = deaf.map((heard) => `${heard.by} (${since(heard)})`).join(', ');
+  return `messages from ${node} reach ${hearing.join(', ')}, but not ${told}. Check the network and the NATS routes between them`;
 }
 
 function olderDiskText({ node, rebuilding }: Extract<NodeFinding, { readonly type: 'olderDisk' }>): string {
   const progress =
     rebuilding === 0
-      ? 'no replica is left to rebuild. Its log says what became of each shard'
-      : `${counted(rebuilding, 'replica')} still to be rebuilt from the other nodes, which takes a majority without it`;
+      ? 'no replicas remain to be rebuilt. See its log for the outcome of each shard'
+      : `${counted(rebuilding, 'replica')} still to be rebuilt from the other nodes. Keep them running, because the rebuild requires a majority`;
   return `${node} was started from an older copy of its disk: ${progress}`;
 }
 
-const leftText = (freeBytes: number | null): string => (freeBytes === null ? 'little' : formatBytes(freeBytes));
+const leftText = (freeBytes: number | null): string => (freeBytes === null ? 'little space' : formatBytes(freeBytes));
 
 function backupText(backup: LastBackup | null): string {
   if (backup === null) return 'last good backup: none recorded';
   const { kind, ageMs, location } = backup;
-  return `last good backup: ${formatAge(ageMs)} ago, ${kind === 'archive' ? 'a point of the archive ' : ''}in ${JSON.stringify(location)}`;
+  return `last good backup: ${formatAge(ageMs)} ago, ${kind === 'archive' ? 'archived ' : ''}in ${JSON.stringify(location)}`;
 }
 
 export function findingText(finding: Finding): string {
@@ -63,40 +79,40 @@ export function findingText(finding: Finding): string {
       return noLeaderText(finding.shards);
     case 'shardsDiffer': {
       const shards = counted(finding.count, 'shard');
-      return `the replicas of ${shards} that ${finding.node} leads do not hold the same: \`kvctl status\` says which`;
+      return `the replicas of ${shards} led by ${finding.node} differ. Run \`kvctl status\` for details`;
     }
     case 'majorityLost': {
       const nodes = finding.silent.join(',');
       const verb = finding.shards.length === 1 ? 'has' : 'have';
-      return `${shardsText(finding.shards)} ${verb} no majority without ${finding.silent.join(', ')}. Start these nodes with their data; if it is lost or rolled back, stop them and see \`kvctl cluster recover --lost ${nodes}\``;
+      return `${shardsText(finding.shards)} ${verb} no majority without ${finding.silent.join(', ')}. Start these nodes with their data. If the data is lost or rolled back, stop them and run \`kvctl cluster recover --lost ${nodes}\``;
     }
     case 'rangesLost':
-      return `no replica of shard ${shortList(finding.shards)} survived, so these keys are unavailable: \`kvctl cluster recover --empty --yes\` lets them begin empty`;
+      return `no replica of shard ${shortList(finding.shards)} survived, so these keys are unavailable. Run \`kvctl cluster recover --empty --yes\` to continue without them, then restore them from a backup`;
     case 'tooFewNodes':
-      return `data are not fully replicated until there are ${finding.replication} nodes: start ${finding.replication - finding.nodes} more, empty`;
+      return `data is not fully replicated until there are ${finding.replication} nodes. Add ${finding.replication - finding.nodes} more, with empty data directories`;
     case 'locksHeld':
-      return `no lock is granted until ${new Date(finding.untilMs).toISOString()}, or until \`kvctl cluster recover --release-locks\``;
+      return `after the recovery, no lock is granted until ${new Date(finding.untilMs).toISOString()}. Once all earlier lock holders have stopped, run \`kvctl cluster recover --release-locks\``;
     case 'shareWithheld':
     case 'reported':
       return finding.text;
     case 'diskFull':
-      return `the disk of ${finding.node} is full (${leftText(finding.freeBytes)} left): it takes no writes until there is room`;
+      return `the disk of ${finding.node} is full (${leftText(finding.freeBytes)} left): the node refuses writes until you free disk space`;
     case 'diskNearlyFull':
-      return `the disk of ${finding.node} is nearly full: ${leftText(finding.freeBytes)} left`;
+      return `the disk of ${finding.node} is nearly full: ${leftText(finding.freeBytes)} left. Free disk space or enlarge the disk`;
     case 'logFull':
-      return `the disk of ${finding.node}'s log is full`;
+      return `${finding.node} cannot write its log because the disk is full. Free disk space or enlarge the disk`;
     case 'diskSlow':
       return slowDiskWords(finding.node, finding.speed);
     case 'heardBySome':
       return heardBySomeText(finding);
     case 'heardByNobody':
-      return `${finding.node} answers here, but no other node hears it`;
+      return `${finding.node} responds to kvctl, but its messages reach no other node. Check the network and the NATS routes`;
     case 'copiesDiffer':
-      return `the leaderless copies of ${counted(finding.shards, 'shard')} do not hold the same, as ${finding.node} found: \`kvctl shard check\` says which`;
+      return `${finding.node} found that the leaderless replicas of ${counted(finding.shards, 'shard')} differ. Run \`kvctl shard check\` for details`;
     case 'copiesIncomplete':
-      return `${finding.node} has ${counted(finding.copies, 'leaderless replica')} to fill, and none got done for ${formatAge(finding.forMs)}: is another replica there?`;
+      return `${finding.node} has ${counted(finding.copies, 'leaderless replica')} to fill, and has completed none for ${formatAge(finding.forMs)}. Check that the nodes with the other replicas are up`;
     case 'guestsWaiting':
-      return `${finding.node} keeps leaderless data of ${counted(finding.copies, 'shard')} for other nodes, and could give none back for ${formatAge(finding.forMs)}: are they away?`;
+      return `${finding.node} holds leaderless writes of ${counted(finding.copies, 'shard')} for other nodes, and could not hand them off for ${formatAge(finding.forMs)}. Check that those nodes are up`;
     case 'clockWrong':
       return `the clock of ${finding.node} is ${formatAge(Math.abs(finding.errorMs))} ${finding.errorMs > 0 ? 'ahead of' : 'behind'} the cluster's: check its time synchronization`;
     case 'credentialExpires': {
@@ -120,9 +136,9 @@ export function findingText(finding: Finding): string {
     case 'olderDisk':
       return olderDiskText(finding);
     case 'aliveButSilent':
-      return `${finding.node} is alive to the manager, but does not answer here`;
+      return `${finding.node} does not respond to kvctl, although the manager reports it alive. If this persists, check its load and the NATS routes`;
     case 'deadButAnswering':
-      return `${finding.node} answers here, but is dead to the manager`;
+      return `${finding.node} responds to kvctl, but the manager cannot reach it. If this persists, check the network and the NATS routes`;
     default:
       return assertNever(finding);
   }

@@ -74,12 +74,16 @@ type Shown = (key: Buffer) => string;
 
 function keyAdvice(traffic: Traffic, shown: Shown): readonly string[] {
   return traffic.keys.flatMap(({ key, readsPerSecond: reads, writesPerSecond: writes }) => {
-    const ofWrites = `${shown(key)} has ${share(writes / traffic.writesPerSecond)} of all writes, and one shard takes them all`;
+    const ofWrites = `${shown(key)} has ${share(writes / traffic.writesPerSecond)} of all writes, which all go to one shard`;
     const ofReads = `${shown(key)} has ${share(reads / traffic.readsPerSecond)} of all reads`;
     return [
-      ...(isHot(writes, traffic.writesPerSecond) ? [`${ofWrites}: spread it over several keys; no split helps`] : []),
+      ...(isHot(writes, traffic.writesPerSecond)
+        ? [`${ofWrites}. Spread them over several keys; splitting the shard does not help`]
+        : []),
       ...(isHot(reads, traffic.readsPerSecond)
-        ? [`${ofReads}: with --consistency one every replica answers them; no split helps`]
+        ? [
+            `${ofReads}. Read it at consistency level one, which every replica serves; splitting the shard does not help`,
+          ]
         : []),
     ];
   });
@@ -91,7 +95,9 @@ function tagAdvice(traffic: Traffic, shown: Shown): readonly string[] {
     const isOneKey = busiest !== undefined && sumOf(busiest) >= (1 - minHotShare) * sumOf(tag);
     if (isOneKey || !isHot(sumOf(tag), sumOf(traffic))) return [];
     const what = `keys with {${shown(tag.key)}} have ${share(sumOf(tag) / sumOf(traffic))} of all operations`;
-    return [`${what}, and one shard takes them all: use smaller tags; no split helps`];
+    return [
+      `${what}, which all go to one shard. Spread the keys over more hash tags; splitting the shard does not help`,
+    ];
   });
 }
 
@@ -111,8 +117,8 @@ function shardAdvice(traffic: Traffic, map: ClusterMap): readonly string[] {
   });
   return splittable.map(
     (shard) =>
-      `shard ${shard.shardId} has ${share(sumOf(shard) / all)} of all operations, and no key or tag has most of them: ` +
-      `\`kvctl shard split ${shard.shardId}\` spreads them, and \`kvctl cluster set autoSplit=on\` splits shards that stay hot`,
+      `shard ${shard.shardId} has ${share(sumOf(shard) / all)} of all operations, spread over many keys. ` +
+      `Split it with \`kvctl shard split ${shard.shardId}\`, or split hot shards automatically with \`kvctl cluster set autoSplit=on\``,
   );
 }
 

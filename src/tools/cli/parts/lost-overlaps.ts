@@ -13,6 +13,6 @@ export const lostOverlaps = (map: ClusterMap, replication: number): readonly str
     const majority = (replication + 1) / 2;
     return [
       `bucket ${name} writes to ${writeQuorum} and reads from ${readQuorum} of ${replication} nodes, so a read may miss a write. ` +
-        `Once nothing moves: kvctl bucket config ${name} --write-quorum ${majority} --read-quorum ${majority}`,
+        `Once the replica moves have finished, run: kvctl bucket config ${name} --write-quorum ${majority} --read-quorum ${majority}`,
     ];
   });

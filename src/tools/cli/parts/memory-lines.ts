@@ -19,7 +19,7 @@ export function memoryTable(nodes: readonly NodeMemory[], colors: Colors): strin
   const partsOfNodes = nodes.map(({ memoryParts }) => new Map(namedMemoryParts(memoryParts)));
   const fullest = partsOfNodes.reduce((most, parts) => (parts.size > most.size ? parts : most), new Map());
   const names: readonly string[] = [...fullest.keys()];
-  if (names.length === 0) return 'no node reports what its memory is made of\n';
+  if (names.length === 0) return 'no node reports a breakdown of its memory use\n';
   const rows = nodes.map(({ id }, at) => [
     id,
     ...names

@@ -7,10 +7,10 @@ import { type Colors, table } from '../../terminal/index.js';
 import type { ShownMove } from './move-snapshots.js';
 
 const phases: Readonly<Record<MoveView['phase'], string>> = {
-  waiting: 'asks for a replica',
-  copying: 'catches up',
-  swapping: 'changes its voters',
-  cleaning: 'clears the old one away',
+  waiting: 'creating the replica',
+  copying: 'copying data',
+  swapping: 'switching voters',
+  cleaning: 'removing the old replica',
 };
 
 export const phaseText = ({ phase, stuck }: MoveView): string =>
@@ -52,7 +52,7 @@ export function drawMoves(moves: readonly ShownMove[], colors: Colors): string {
 }
 
 export function movesSummary({ moves, waitingMoves }: Pick<ClusterView, 'moves' | 'waitingMoves'>): string {
-  if (moves.length === 0 && waitingMoves === 0) return 'nothing moves';
-  const waiting = waitingMoves === 0 ? '' : `, ${formatCount(waitingMoves)} wait`;
-  return `${counted(moves.length, 'replica')} under way${waiting}`;
+  if (moves.length === 0 && waitingMoves === 0) return 'nothing is being moved';
+  const waiting = waitingMoves === 0 ? '' : `, ${formatCount(waitingMoves)} queued`;
+  return `${counted(moves.length, 'replica')} moving${waiting}`;
 }

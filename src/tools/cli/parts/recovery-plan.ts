@@ -38,20 +38,20 @@ export function planAsJson(
 
 function outcomeWords(plan: ShardPlan, wallMs: number): string {
   if (!('source' in plan)) {
-    if (plan.shard.id === systemShardId) return 'no survivor: it is written anew from the newest copy of the map';
+    if (plan.shard.id === systemShardId) return 'no survivor: it is rebuilt from the newest copy of the cluster map';
     return plan.outcome === 'lost'
-      ? 'NO SURVIVOR: its keys stay unavailable until you give --empty'
-      : 'NO SURVIVOR: it begins empty, and all its keys are lost';
+      ? 'NO SURVIVOR: its keys stay unavailable, unless you add --empty to recreate it without them'
+      : 'NO SURVIVOR: it is recreated empty, and all its keys are lost';
   }
   if (plan.outcome === 'majority') return `has a majority on ${plan.voters.join(', ')}: nothing is lost`;
   const { nodeId, lastWriteMs, isDamaged } = plan.source;
   const age = formatDuration(1000 * Math.round(Math.max(0, wallMs - lastWriteMs) / 1000));
   const state =
     lastWriteMs === 0
-      ? 'which has no write; any that it missed is lost'
+      ? 'which has recorded no writes; any write that it missed is lost'
       : `last write ${new Date(lastWriteMs).toISOString()} (${age} ago); any later write is lost`;
-  const origin = hasLog(plan.source) ? '' : ' from the state of a replica that was waiting for a rebuild';
-  return `forced on ${nodeId}${origin}, ${state}${isDamaged ? '. This replica is DAMAGED: to go on with another one, stop its node and add it to --lost' : ''}`;
+  const origin = hasLog(plan.source) ? '' : ' (it was waiting for a rebuild, and has no log)';
+  return `recovered from the replica on ${nodeId}${origin}, ${state}${isDamaged ? '. This replica is DAMAGED: to use another one, stop its node and add it to --lost' : ''}`;
 }
 
 export function planAsText(plan: RecoveryPlan, wallMs: number, keyText: (key: Buffer) => string): string {
@@ -62,11 +62,11 @@ export function planAsText(plan: RecoveryPlan, wallMs: number, keyText: (key: Bu
     const range = id === systemShardId ? 'system' : `${positionText(arcStart)}-${positionText(arcEnd - 1)}`;
     lines.push(`shard ${id} (${range}): ${outcomeWords(one, wallMs)}`);
   }
-  for (const node of endedDrains) lines.push(`the drain of ${node} ends: it gets replicas again`);
+  for (const node of endedDrains) lines.push(`the drain of ${node} is cancelled: it receives replicas again`);
   if (plan.unknownBucketId > 0)
-    lines.push('survivors have keys of buckets whose creation is in no surviving map: these keys are dropped');
+    lines.push('some surviving keys belong to buckets that no surviving cluster map lists: these keys are dropped');
   if (undecidedCount > 0)
-    lines.push(`${counted(undecidedCount, 'key')} of undecided transactions, which may end up applied in part:`);
+    lines.push(`${counted(undecidedCount, 'key')} of undecided transactions, which may end up partly applied:`);
   for (const { transaction, bucket, key } of undecided) lines.push(`  ${transaction} ${bucket} ${inOneLine(key)}`);
   if (undecidedCount > undecided.length) lines.push(`  and ${undecidedCount - undecided.length} more`);
   return `${lines.join('\n')}\n`;

@@ -57,13 +57,13 @@ export async function removeBelow(
   const found = await client.count(bucket, { prefix, timeoutMs, stallTimeoutMs });
   const { key, keyB64 }: { key?: string; keyB64?: string } = keyFields(prefix);
   const told = key === undefined ? { prefixB64: keyB64 } : { prefix: key };
-  const what = `${counted(found, 'key')} below ${inOneLine(name)}`;
+  const what = `${counted(found, 'key')} with prefix ${inOneLine(name)}`;
   if (isDryRun) {
     await write(io.out, output === 'json' ? json({ ...told, found, removed: 0 }) : `${what}\n`);
     io.err.write('nothing was removed: --dry-run\n');
     return exitCodes.ok;
   }
-  if (found > 0 && !isAgreed && !(await confirmed(io, `Remove ${what} from bucket ${bucket}, for good?`))) {
+  if (found > 0 && !isAgreed && !(await confirmed(io, `Permanently remove ${what} from bucket ${bucket}?`))) {
     io.err.write('nothing was removed\n');
     return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;
   }
@@ -76,7 +76,7 @@ export async function removeBelow(
     });
   } catch (error) {
     progress.stop();
-    io.err.write(`removed ${counted(removed, 'key')} before that; to do it again goes on\n`);
+    io.err.write(`removed ${counted(removed, 'key')} before the error; run the command again to remove the rest\n`);
     throw removed > 0 ? afterEffect(error, 'some keys were removed') : error;
   }
   progress.stop();

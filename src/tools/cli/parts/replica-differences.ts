@@ -14,11 +14,11 @@ export function differenceText({ sides, isDecided }: Sides, kind: ComparisonKind
   const [first = [], ...others] = sides;
   if (isDecided) {
     const odd = others.flat();
-    const [verb, are] = odd.length === 1 ? ['differs', 'is'] : ['differ', 'are'];
-    return `${listed(odd)} ${verb} from ${listed(first)}, and ${are} to be ${kind === 'led' ? 'replaced' : 'filled anew'}`;
+    const verb = odd.length === 1 ? 'differs' : 'differ';
+    return `${listed(odd)} ${verb} from ${listed(first)}, and will be ${kind === 'led' ? 'replaced' : 'refilled'} automatically`;
   }
   const together = (side: readonly NodeId[]): string => side.join(' with ');
-  return `${listed(sides.map(together))} differ, and no majority holds the same: nothing is ${kind === 'led' ? 'replaced' : 'changed'}`;
+  return `${listed(sides.map(together))} differ, and no majority agrees, so nothing is repaired automatically (docs/operations.md#replicas-that-differ)`;
 }
 
 /** Returns a summary line, followed by one line per shard that differs or could not be compared. */

@@ -6,7 +6,10 @@ import type { RestartStep } from '../../local-cluster/index.js';
 
 export function notBackText(reason: NotBackReason): string {
   if (reason.type !== 'notAlive') return notReadyText(reason);
-  return `to the manager it is ${reason.liveness === 'left' ? 'stopped' : reason.liveness}`;
+  if (reason.liveness === 'left') {
+    return 'it responds, but the manager has recorded it as stopped. If this persists, check for a second process with its name, and restart it';
+  }
+  return 'it responds, but the manager does not receive its heartbeats. If this persists, check its log and the network';
 }
 
 export function stepText(step: RestartStep): string {

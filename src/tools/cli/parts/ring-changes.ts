@@ -16,7 +16,7 @@ function parseLocation(parts: readonly string[], given: string): Pick<PlacementN
   for (const part of parts) {
     const kind = part.slice(0, part.indexOf('='));
     if ((kind !== 'host' && kind !== 'region') || kind in named) {
-      throw wrong(`--add takes host=NAME and region=NAME, each once, not ${part} in ${given}`);
+      throw wrong(`invalid ${part} in --add ${given}: only host=NAME and region=NAME are allowed, each once`);
     }
     named[kind] = parseZone(part.slice(kind.length + 1), `--add ${given}`, kind);
   }
@@ -33,7 +33,7 @@ function parseNode(given: string): PlacementNode {
   const isWeightFirst = third !== undefined && numberPattern.test(second) && !numberPattern.test(third);
   const [zone, weightText] = isWeightFirst ? [third, second] : [second, third ?? '1'];
   if (zone === '' || rest.length > 0) {
-    throw wrong(`--add takes node:zone, node:zone:weight or node:weight:zone, not ${given}`);
+    throw wrong(`--add must be node:zone, node:zone:weight or node:weight:zone, not ${given}`);
   }
   return {
     id: parseNodeId(id, '--add'),
@@ -51,7 +51,7 @@ export type Changes = { readonly added: readonly PlacementNode[]; readonly remov
 export function parseChanges(add: string | undefined, remove: string | undefined): Changes {
   const added = listOf(add).map(parseNode);
   const removed = listOf(remove).map((id) => {
-    if (!isNodeId(id)) throw wrong(`--remove: ${JSON.stringify(id)} is no node id`);
+    if (!isNodeId(id)) throw wrong(`--remove: invalid node name ${JSON.stringify(id)}`);
     return id;
   });
   const seen = new Set<string>();
@@ -65,7 +65,7 @@ export function parseChanges(add: string | undefined, remove: string | undefined
 /** Validates the changes and returns the resulting list of nodes. */
 export function changedNodes(nodes: readonly PlacementNode[], { added, removed }: Changes): readonly PlacementNode[] {
   const known = nodes.map(({ id }): string => id);
-  for (const { id } of added) if (known.includes(id)) throw wrong(`--add: ${id} is in the cluster already`);
+  for (const { id } of added) if (known.includes(id)) throw wrong(`--add: node ${id} already exists`);
   const unnamed = added.find(({ region }) => region === undefined);
   if (unnamed !== undefined && regionsOf(nodes).length > 0) {
     throw wrong(
@@ -75,7 +75,7 @@ export function changedNodes(nodes: readonly PlacementNode[], { added, removed }
   for (const id of removed) {
     if (known.includes(id)) continue;
     const guess = closest(id, known);
-    throw wrong(`--remove: there is no node ${id}${guess === undefined ? '' : `; did you mean ${guess}?`}`);
+    throw wrong(`--remove: node ${id} not found${guess === undefined ? '' : `; did you mean ${guess}?`}`);
   }
   return [...nodes.filter(({ id }) => !removed.includes(id)), ...added];
 }

@@ -21,11 +21,12 @@ export const partialOption = {
 /** An environment variable meant for reads must not weaken an export or a backup. */
 export const typedSalvage = ['consistency', 'partial'];
 
-export const levelOneWords = 'the newest acknowledged writes may be missing, and a transaction may be there in part';
+export const levelOneWords =
+  'the newest acknowledged writes may be missing, and a transaction may be only partly included';
 
 export function isSalvage(context: Context, args: Arguments): boolean {
   if (context.args.consistency === 'one') return true;
-  if (flag(args, 'partial')) throw new RingraftError('BAD_REQUEST', '--partial goes with --consistency one');
+  if (flag(args, 'partial')) throw new RingraftError('BAD_REQUEST', '--partial requires --consistency one');
   return false;
 }
 

@@ -9,62 +9,63 @@ export const memberText = ({ replicaId, node }: Member): string => node ?? `repl
 
 const numbered = (member: Member): string => `${member.replicaId} on ${memberText(member)}`;
 
-const numberedAll = (members: readonly Member[]): string => listed(members.map(numbered)) || 'nobody';
+const numberedAll = (members: readonly Member[]): string => listed(members.map(numbered)) || 'none';
 
 type Leaders = Extract<ShardFinding, { readonly type: 'leadersOfOneTerm' | 'olderLeaders' }>['leaders'];
 
 const leadersText = (leaders: Leaders): string => listed(leaders.map(({ node, term }) => `${node} in term ${term}`));
 
-const lacksText = (entries: number): string => `lacks ${formatCount(entries)} entries`;
+const lacksText = (entries: number): string => `is ${formatCount(entries)} log entries behind`;
 
 export function shardFindingText(finding: ShardFinding): string {
   switch (finding.type) {
     case 'noLeader':
-      return 'nobody leads';
+      return 'the shard has no leader';
     case 'leadersOfOneTerm':
-      return `two leaders in one term, which must never be: ${leadersText(finding.leaders)}`;
+      return `two leaders in one term: ${leadersText(finding.leaders)}. This is a bug: keep the logs of these nodes, and report it`;
     case 'olderLeaders': {
       const { leaders } = finding;
-      const what = 'only the one of the latest term can commit, the other has not heard of it';
+      const what =
+        'only the leader of the latest term can commit, and the other steps down once it learns of that term';
       return `${leaders.length} leaders: ${leadersText(leaders)}; ${what}`;
     }
     case 'noMajority':
-      return `no majority: ${finding.present} of ${finding.voters} voters there`;
+      return `no majority: ${finding.present} of ${finding.voters} voters available. Start the missing nodes`;
     case 'replicasDiffer':
-      return `its replicas do not hold the same: ${differenceText(finding)}`;
+      return `its replicas differ: ${differenceText(finding)}`;
     case 'joint': {
-      const change = `${numberedAll(finding.coming)} comes for ${numberedAll(finding.going)}`;
-      return `the configuration is joint: ${change}, both majorities count`;
+      const change = `adding ${numberedAll(finding.coming)}, removing ${numberedAll(finding.going)}`;
+      return `the voters are changing (${change}); meanwhile, writes need a majority of both the old and the new voters`;
     }
     case 'learner':
-      return `replica ${numbered(finding.member)} is a learner: it catches up and does not vote yet`;
+      return `replica ${numbered(finding.member)} is a learner: it is catching up and does not vote yet`;
     case 'handOver':
-      return `leadership is being handed to ${memberText(finding.to)}`;
+      return `leadership is being transferred to ${memberText(finding.to)}`;
     case 'nodeDown':
       return `${finding.node} is down`;
     case 'nodeSilent':
-      return `${finding.node} does not answer`;
+      return `${finding.node} does not respond`;
     case 'noReplica':
-      return `${finding.node} holds no replica, or not yet`;
+      return `${finding.node} has no replica of this shard yet`;
     case 'replicaDamaged': {
-      const reason = finding.damage ?? 'it does not say why';
-      return `the replica on ${finding.node} is damaged and waits to be replaced: ${reason}`;
+      const reason = finding.damage ?? 'no reason reported';
+      return `the replica on ${finding.node} is damaged and waiting to be replaced: ${reason}`;
     }
     case 'stateDamaged':
-      return `the state of the replica on ${finding.node} is damaged, and no other can lead: ${finding.damage}`;
+      return `the state of the replica on ${finding.node} is damaged, and no other replica can lead: ${finding.damage}`;
     case 'applyingLate':
       return `${finding.node} has ${formatCount(finding.entries)} committed entries still to apply`;
     case 'election': {
       const { node, term, leaderTerm } = finding;
-      return `${node} is in term ${term}, its leader in term ${leaderTerm}: an election is under way`;
+      return `${node} is in term ${term}, its leader in term ${leaderTerm}: an election is in progress`;
     }
     case 'leaderUnknown':
       return `${finding.node} knows of no leader`;
     case 'sentSnapshot':
-      return `${memberText(finding.member)} is so far behind that it is sent a snapshot`;
+      return `${memberText(finding.member)} is far behind, and is catching up from a Raft snapshot`;
     case 'followerDeaf': {
       const also = finding.entries === 0 ? '' : `, and ${lacksText(finding.entries)}`;
-      return `${memberText(finding.member)} does not answer the leader${also}`;
+      return `${memberText(finding.member)} does not respond to the leader${also}`;
     }
     case 'followerBehind':
       return `${memberText(finding.member)} ${lacksText(finding.entries)}`;

@@ -190,7 +190,7 @@ export class Survivors {
   private refuseMissing(): void {
     const { missing } = this;
     if (missing.length === 0 || this.parts.isPartial) return;
-    const what = `no replica is left of ${counted(missing.length, 'range')}: ${missingWords(missing)}`;
+    const what = `no replica is available for ${counted(missing.length, 'range')} of the ring: ${missingWords(missing)}`;
     throw new RingraftError('NO_LEADER', `${what}; start one of those nodes, or add --partial to save the rest`);
   }
 
@@ -228,7 +228,9 @@ export class Survivors {
         yield* inKeyOrder(shards.map((shard) => this.readNode(rest, node, [shard], rank)));
         return;
       }
-      warn(`${node} does not serve shard ${shards[0]?.id} of bucket ${bucket.name} (${error.code})`);
+      warn(
+        `${node} cannot serve shard ${shards[0]?.id} of bucket ${bucket.name} (${error.code}); looking for another replica`,
+      );
       yield* this.read(rest, shards, rank + 1);
     }
   }

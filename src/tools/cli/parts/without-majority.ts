@@ -17,7 +17,7 @@ export function withAdvice(error: unknown, advice: string): unknown {
 }
 
 const ifLost = (advice: string): string =>
-  `if a majority is lost, ${advice}; if it is lost for good, \`kvctl cluster recover\` goes on with the remaining nodes`;
+  `run \`kvctl status\` and start the nodes that are down (in a local cluster: \`kvctl up\`). Until then, ${advice}. If the nodes are permanently lost, see \`kvctl cluster recover\``;
 
 export const backupAdvice = (directory: string): string =>
   ifLost(`\`kvctl backup create --consistency one ${directory}\` saves what the remaining replicas have`);
@@ -27,7 +27,7 @@ export const exportAdvice = ifLost('`kvctl export --consistency one` saves what 
 const readAdvice = ifLost('`--consistency one` reads from the remaining replicas');
 
 const replicaAdvice =
-  'if a shard has no replica left, `kvctl export --consistency one --partial` saves the others, and `kvctl cluster recover` goes on with them';
+  'if a shard has no replica left, `kvctl export --consistency one --partial` saves the other shards, and `kvctl cluster recover` continues with them';
 
 /** Wraps a read command so that its error suggests what to do when no leader responds. */
 export const advisedRead = (command: Command): Command => ({
@@ -43,7 +43,10 @@ export async function nodesMap({ timeoutMs, cluster }: Context, client: Ringraft
   const { map } = await client.map(timeoutMs);
   // A map of epoch 0 comes from the node's configuration and lacks the buckets that were created since.
   if (map.epoch > 0) return withWholeBuckets(map);
-  throw new RingraftError('NO_LEADER', `the node that responded has no map from a manager of cluster ${cluster} yet`);
+  throw new RingraftError(
+    'NO_LEADER',
+    `the node that responded has not received the map of cluster ${cluster} yet. Start the other nodes, and retry`,
+  );
 }
 
 /**

@@ -161,16 +161,22 @@ test('a status says what the loss of a host or a region would stop', (t) => {
   t.is(warnings(inRegions('eu', 'eu', 'us', 'us', 'asia'), 5), '');
   t.is(
     warnings(onHosts('a', 'a', 'b')),
-    '5 of 5 shards have several replicas on one host (a), and stop when it is lost: 3 replicas need as many hosts, there are 2',
+    '5 of 5 shards have several replicas on one host (a), and become unavailable if it fails. Separating the replicas requires 3 hosts, but the cluster has 2',
   );
   t.regex(
     warnings(onHosts('a', 'a', 'b', 'b', 'c'), 5),
-    /one host \(a, b\): 5 replicas need as many hosts, there are 3$/,
+    /one host \(a, b\)\. Separating the replicas requires 5 hosts, but the cluster has 3$/,
   );
   t.regex(
     warnings(inRegions('eu', 'eu', 'us')),
     /^5 of 5 shards have their majority in one region \(eu\), .* has 2 regions and 3 replicas$/,
   );
-  t.is(warnings([...inRegions('eu', 'us'), {}]), 'replicas are not spread over regions while some nodes name none: n3');
-  t.regex(warnings([{ host: 'a', zone: 'x' }, ...onHosts('a', 'b', 'c')]), /different zones or regions \(a\)/);
+  t.is(
+    warnings([...inRegions('eu', 'us'), {}]),
+    'replicas are not spread over regions, because some nodes have no region: n3. Set it with `kvctl node set NODE --region NAME`',
+  );
+  t.regex(
+    warnings([{ host: 'a', zone: 'x' }, ...onHosts('a', 'b', 'c')]),
+    /same host \(a\) have different zones or regions/,
+  );
 });

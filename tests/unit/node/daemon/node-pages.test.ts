@@ -25,9 +25,9 @@ test('a node is ready once it takes part in all of its shards', (t) => {
   ]);
   t.deepEqual(ready(view([shard(1)], { leaderlessIncomplete: 3 })), [
     503,
-    '3 of its leaderless copies are being filled',
+    '3 of its leaderless replicas are still being filled',
   ]);
-  t.deepEqual(ready(view([shard(1, { overdueEntries: 40 })])), [503, 'it lacks 40 entries of shard 1']);
+  t.deepEqual(ready(view([shard(1, { overdueEntries: 40 })])), [503, 'it is 40 entries behind the log of shard 1']);
   t.deepEqual(ready(view([shard(1, { role: 'learner' })])), [503, 'its replica of shard 1 does not vote yet']);
   t.deepEqual(ready(view([shard(1, { role: 'learner', isInTransit: true })])), [200, 'ok']);
   t.deepEqual(ready({ isStopping: () => false }), [503, 'the node is starting']);

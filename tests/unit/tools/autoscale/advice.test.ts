@@ -22,17 +22,17 @@ test('with two targets, the one that needs more nodes wins', (t) => {
   const seen = seenWith(nodes(3), 27_000);
   const { wantedNodes, reasons } = adviceFor(seen, { processorShare: 0.6, operationsPerSecond: 20_000 });
   t.is(wantedNodes, 5);
-  t.is(reasons[0], 'all nodes together have 270 % of a core; one should have 60 % of a core at most');
+  t.is(reasons[0], 'the total load is 270 % of a core; the target per node is 60 % of a core');
   t.is(adviceFor(seen, { processorShare: 0.6, operationsPerSecond: 3000 }).wantedNodes, 9);
 });
 
 test('no scale-in while a node is unresponsive, nearly full or above the target, or while metrics are too recent', (t) => {
   const busy = [{ node: nodeId('n1'), operationsPerSecond: 1100, processorShare: 0 }];
   for (const [seen, reason] of [
-    [seenWith([...nodes(4), aNodeView('n5', { liveness: 'dead' })], 0), /do not answer: n5/],
+    [seenWith([...nodes(4), aNodeView('n5', { liveness: 'dead' })], 0), /do not respond: n5/],
     [seenWith([...nodes(4), aNodeView('n5', { facts: { diskRoom: 'nearlyFull' } as NodeFacts })], 0), /full: n5/],
-    [seenWith(nodes(5), 0, { nodes: busy }), /more than that: n1/],
-    [seenWith(nodes(5), 0, { isComplete: false }), /ask again/],
+    [seenWith(nodes(5), 0, { nodes: busy }), /exceed the target: n1/],
+    [seenWith(nodes(5), 0, { isComplete: false }), /try again/],
   ] as const) {
     const { wantedNodes, reasons } = adviceFor(seen, byOperations);
     t.is(wantedNodes, 5);
@@ -44,7 +44,7 @@ test('too few shards limit the node count, and more shards are advised', (t) => 
   t.like(adviceFor(seenWith(nodes(3), 6000, {}, 4), byOperations), {
     wantedNodes: 4,
     wantedShards: 32,
-    hints: ['too few shards for the nodes that the load wants: `kvctl cluster grow-shards 32`'],
+    hints: ['too few shards for the number of nodes that the load needs. Run `kvctl cluster grow-shards 32`'],
   });
   t.deepEqual(adviceFor(seenWith(nodes(3), 0, {}, 4), byOperations).hints, []);
 });
@@ -56,7 +56,7 @@ test('a split is advised for a shard that overloads a node, unless one hot key i
   }));
   const { hints } = adviceFor(seenWith(nodes(5), 4000, { shards }), byOperations);
   t.is(hints.length, 2);
-  t.regex(hints.join('\n'), /key or tag of shard 1 .*\n.*`kvctl shard split 2`/);
+  t.regex(hints.join('\n'), /key or hash tag of shard 1 .*\n.*`kvctl shard split 2`/);
 });
 
 test('there is no advice when the manager has no load metrics', (t) => {

@@ -207,7 +207,10 @@ test('a remove command that keeps failing is abandoned and reported', async (t) 
   const fixture = new Fixture();
   await fixture.run(30, 3500);
   fixture.failing = 'remove';
-  await fixture.until(/giving up: auto-1 is out of the cluster, but its machine may still run/, 0);
+  await fixture.until(
+    /giving up: auto-1 has left the cluster, but its machine may still be running\. Stop it manually/,
+    0,
+  );
   t.is(fixture.done.filter((line) => line === 'remove auto-1').length, 3);
 });
 
@@ -249,5 +252,5 @@ test('a node is not removed if its machine hosts other nodes', async (t) => {
   fixture.nodes = [...threeNodes(), ...['auto-7', 'auto-7-p2'].map((id) => aNodeView(id, { zone: 'z3' }))];
   await fixture.run(100, 0);
   t.deepEqual(fixture.done, []);
-  t.regex(fixture.said.at(-1) ?? '', /no node called auto-NUMBER can go/);
+  t.regex(fixture.said.at(-1) ?? '', /no node named auto-NUMBER can be removed/);
 });

@@ -24,7 +24,7 @@ test('cluster advice shows the verdict, the reason, and the load of each node', 
   const { out } = await kvctl(['cluster', 'advice'], { client: busyClient() });
   t.regex(
     out.toString(),
-    /^add 2 nodes: 3 are up, the load wants 5\n.*270 %.*\n.*grow-shards 32`\n\nNODE.*\nn1 +9,000 +90 %\n/,
+    /^add 2 nodes: the cluster has 3, and needs 5\n.*270 %.*\n.*grow-shards 32`\n\nNODE.*\nn1 +9,000 +90 %\n/,
   );
   const asJson = await kvctl(['cluster', 'advice', '--target-ops', '9000', '-o', 'json'], { client: busyClient() });
   t.like(JSON.parse(asJson.out.toString()), { nodes: 3, wantedNodes: 3, targets: { operationsPerSecond: 9000 } });
@@ -36,7 +36,7 @@ test('autoscale --dry-run names the step, sends no admin command and writes noth
     client,
   });
   t.is(code, 0);
-  t.regex(out.toString(), /^would add auto-42 in zone z7: 3 nodes up, and the load wants 5\n/);
+  t.regex(out.toString(), /^would add auto-42 in zone z7: 3 nodes up, and the load needs 5\n/);
   t.is(client.entries.size, 0);
 });
 
@@ -44,7 +44,7 @@ test('autoscale refuses what cannot work', async (t) => {
   for (const [words, refusal] of [
     ['--min 3 --max 9', /--add and --remove/],
     ['--min 5 --max 4 --dry-run', /--max is a whole number of at least 5/],
-    ['--min 2 --max 4 --dry-run', /--min is at least 3/],
+    ['--min 2 --max 4 --dry-run', /--min must be at least 3/],
     ['--min 3 --max 4 --dry-run --prefix a;b', /--prefix/],
     ['--min 3 --max 4 --dry-run --zones a,$b', /--zones/],
     ['--min 3 --max 4 --dry-run --target-cpu 101', /at most 100/],

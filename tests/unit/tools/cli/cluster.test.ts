@@ -48,11 +48,12 @@ test('status of a healthy cluster: a few lines, and exit code 0', async (t) => {
   t.is(
     out.toString(),
     [
-      'cluster test, epoch 42, managed by n1: healthy',
-      'nodes     3: 3 up; 3 alive',
-      'shards    2, all led',
-      'moves     nothing moves',
+      'cluster test, managed by n1: healthy',
+      'nodes     3: 3 alive',
+      'shards    2, each with a leader',
+      'moves     nothing is being moved',
       'settings  downAfter=1m maxMoves=4 snapshotBytesPerSecond=32MiB leaderZones= rebalance=on',
+      'epoch     42 (version of the cluster map)',
       '',
     ].join('\n'),
   );
@@ -62,7 +63,7 @@ test('a dead node is said to be replaced only while a replica moves off it', asy
   const nodes = [aNodeView('n1', { condition: 'down', liveness: 'dead' }), aNodeView('n2'), aNodeView('n3')];
   const printed = async (moves: ClusterView['moves']) =>
     String((await cluster(['status'], clusterWith(aView(nodes, { moves })))).out);
-  t.regex(await printed([aMove()]), /n1 is dead and being replaced/);
+  t.regex(await printed([aMove()]), /n1 is unreachable and being replaced/);
   t.notRegex(await printed([]), /replaced/);
 });
 
@@ -78,20 +79,21 @@ test('status with problems describes them, and exits with code 1', async (t) => 
   t.is(
     out.toString(),
     [
-      'cluster test, epoch 42, managed by n1: 2 problems',
-      'nodes     3: 1 up, 1 draining, 1 down; 2 alive, 1 dead',
-      'shards    2, all led',
-      'moves     1 replica under way, 3 wait',
+      'cluster test, managed by n1: 2 problems',
+      'nodes     3: 2 alive, 1 dead; 1 draining, 1 down',
+      'shards    2, each with a leader',
+      'moves     1 replica moving, 3 queued',
       'settings  downAfter=1m maxMoves=4 snapshotBytesPerSecond=32MiB leaderZones= rebalance=on',
+      'epoch     42 (version of the cluster map)',
       '',
       'NODE  STATE  CONDITION  ZONE  REPLICAS  LEAVING  HEARD',
       'n2    alive  draining   z2           1        2  40 ms',
       'n3    dead   down       z3           1        0    1 m',
       '',
-      'SHARD  FROM  TO  PHASE                ENTRIES    AGE',
-      '    7  n1    n4  catches up  25 % (50 of 200)  1.5 s',
+      'SHARD  FROM  TO  PHASE                  ENTRIES    AGE',
+      '    7  n1    n4  copying data  25 % (50 of 200)  1.5 s',
       '',
-      'problem: n3 is dead (heard 1 m ago)',
+      'problem: n3 is unreachable (last seen 1 m ago)',
       'problem: shard 8 has nowhere to go',
       '',
     ].join('\n'),
@@ -103,12 +105,14 @@ test('a stopped, a suspect and a never-seen node are problems, but a drained nod
     const client = clusterWith(aView([aNodeView('n1'), aNodeView('n2', fields)]));
     return JSON.parse((await cluster(['status', '-o', 'json'], client)).out.toString()).problems;
   };
-  t.deepEqual(await problemsOf({ liveness: 'left', lastHeardAgoMs: 2000 }), ['n2 is stopped (heard 2.0 s ago)']);
-  t.deepEqual(await problemsOf({ liveness: 'suspect' }), ['n2 is suspect (heard 40 ms ago)']);
+  t.deepEqual(await problemsOf({ liveness: 'left', lastHeardAgoMs: 2000 }), ['n2 is stopped (last seen 2.0 s ago)']);
+  t.deepEqual(await problemsOf({ liveness: 'suspect' }), ['n2 is missing heartbeats (last seen 40 ms ago)']);
   t.deepEqual(await problemsOf({ liveness: 'unknown', lastHeardAgoMs: null }), [
-    'n2 is not known to the manager (never heard)',
+    'n2 is unknown to the manager (never seen)',
   ]);
-  t.deepEqual(await problemsOf({ condition: 'down' }), ['n2 is down in the map, but alive']);
+  t.deepEqual(await problemsOf({ condition: 'down' }), [
+    'n2 responds again, but is still marked down in the cluster map',
+  ]);
   t.deepEqual(await problemsOf({ condition: 'drained', liveness: 'left' }), []);
 });
 
@@ -176,7 +180,7 @@ test('history lists the newest entry last, says how to see older ones, and is co
   t.regex(lines[0] ?? '', /^EPOCH {2}TIME +KIND +SUMMARY$/);
   t.regex(lines[1] ?? '', /^ {4}7 {2}2023-11-1\d \d\d:\d\d:\d\d {2}moveDone +change 7$/);
   t.regex(lines[3] ?? '', /^ {4}9 {2}.* {2}nodeJoined {2}n4 joined$/);
-  t.is(err, 'there may be older ones: --before 7\n');
+  t.is(err, 'to list older changes, use --before 7\n');
   const json = JSON.parse((await cluster(['history', '-o', 'json'], client)).out.toString());
   t.deepEqual(json.changes, JSON.parse(JSON.stringify([...changes].reverse())));
   t.deepEqual(requestsOf(client).at(-1), { op: 'history', limit: 20 });
@@ -220,10 +224,10 @@ test('the feature level and the reason why it does not rise are shown as informa
   for (const [fields, said] of [
     [{ current: 2 }, '2'],
     [{ current: 2, heldAt: 2 }, '2'],
-    [{ heldAt: 1, behind }, '1, held there'],
-    [{ behind }, '1; 2 waits for n2 (speaks 1), n3 (does not answer)'],
-    [{}, '1, about to be 2'],
-    [{ highest: 4, heldAt: 3, behind: [{ node: n2, level: 3 }] }, '1, about to be 3'],
+    [{ heldAt: 1, behind }, '1, held by the setting level=1'],
+    [{ behind }, '1; 2 waits for n2 (supports 1), n3 (does not respond)'],
+    [{}, '1, about to rise to 2'],
+    [{ highest: 4, heldAt: 3, behind: [{ node: n2, level: 3 }] }, '1, about to rise to 3'],
   ] as const) {
     const client = clusterWith(atLevel(fields));
     const status = await cluster(['status'], client);
@@ -251,11 +255,11 @@ test('set level pins the feature level or lets it rise; `settings` shows what `s
 test('with a manager of the first release, which has no feature levels, the error says what to do', async (t) => {
   const client = clusterWith(aView(threeNodes()));
   client.onManage = managing([aView(threeNodes())], () => {
-    throw new RingraftError('BAD_REQUEST', 'no setting is called level; there are downAfterMs, maxMoves');
+    throw new RingraftError('BAD_REQUEST', 'no setting is called level; valid settings: downAfterMs, maxMoves');
   });
   const { code, err } = await cluster(['set', 'level=1'], client);
   t.is(code, 2);
-  t.regex(err, /n1 manages the cluster and is of a version that knows no levels: update n1 and set it then/);
+  t.regex(err, /the manager n1 runs a release without feature levels\. Upgrade n1 first/);
   client.onManage = managing([atLevel({ current: 2 })], () => {
     throw new RingraftError('BAD_REQUEST', 'it never falls');
   });
@@ -301,15 +305,15 @@ test('set prints the epoch and the current settings', async (t) => {
 
 test('an invalid setting is reported with the valid form, and nothing is sent', async (t) => {
   for (const [given, said] of [
-    ['maxMove=8', /did you mean maxMoves\?.*there are downAfter, maxMoves, .*rebalance/],
-    ['nonsense=1', /there is no setting nonsense \(there are downAfter/],
+    ['maxMove=8', /did you mean maxMoves\?.*valid settings: downAfter, maxMoves, .*rebalance/],
+    ['nonsense=1', /unknown setting nonsense \(valid settings: downAfter/],
     ['maxMoves', /name=value, not maxMoves/],
     ['=8', /name=value/],
     ['maxMoves=many', /whole number/],
-    ['maxMoves=257', /maxMoves is at most 256, not 257/],
+    ['maxMoves=257', /maxMoves must be at most 256, not 257/],
     ['downAfter=soon', /not a duration/],
-    ['downAfter=500ms', /downAfter is at least 1s, not 500ms/],
-    ['downAfter=2d', /downAfter is at most 1d, not 2d/],
+    ['downAfter=500ms', /downAfter must be at least 1s, not 500ms/],
+    ['downAfter=2d', /downAfter must be at most 1d, not 2d/],
     ['snapshotBytesPerSecond=64 parsecs', /not a size/],
     ['snapshotBytesPerSecond=1KiB', /at least 64KiB, not 1KiB/],
     ['leaderZones=Zone 1', /no name of a zone/],

@@ -194,7 +194,7 @@ test('a decommissioned node is not started again, and forgotten when it is stopp
   const local = aLocal(t);
   await local.run(['node', 'add', 'n4']);
   const gone = await local.run(['node', 'decommission', 'n4']);
-  t.regex(gone.out.toString(), /out of the cluster \(epoch 43\); `kvctl node stop n4` ends its process/);
+  t.regex(gone.out.toString(), /n4 was removed from the cluster\. Stop its process with `kvctl node stop n4`/);
   await local.run(['node', 'stop', 'n4']);
   t.false(local.recorded.nodes.some(({ id }) => id === 'n4'));
   await local.run(['node', 'decommission', 'n3']);
@@ -273,7 +273,7 @@ test('a response from the previous process does not count', async (t) => {
     local.pidTold = (id, pid) => (id === 'n2' ? before : pid);
     const { code, err } = await local.run([...argv, '--wait-timeout', '2s']);
     t.is(code, 6);
-    t.regex(err, /not answer/);
+    t.regex(err, argv[1] === 'start' ? /not answer/ : /not respond/);
   }
 });
 
@@ -365,7 +365,7 @@ test('rolling-restart waits while a replica lags, and stops no node if it does n
   t.is(waited.code, 0, waited.err);
   t.regex(
     waited.err,
-    /n2: without it shard 7 would have no majority \(n3: it lacks 4,990 entries of shard 7\)\n.*n2: stops/s,
+    /n2: without it shard 7 would have no majority \(n3: it is 4,990 entries behind the log of shard 7\)\n.*n2: stops/s,
   );
   local.signals.length = 0;
   local.shardOf = (id) => (id === 'n3' ? {} : behind);

@@ -40,9 +40,9 @@ test('the list of moves shows the bytes of a snapshot, and the entries of a move
     const { code, out, err } = await kvctl(argv, { client });
     t.is(code, 0, err);
     t.deepEqual(String(out).trimEnd().split('\n').slice(-3), [
-      'SHARD  FROM  TO  PHASE                ENTRIES                          SNAPSHOT    AGE',
-      '    7  n1    n4  catches up                 -  25 % (93.0 MB of about 372.0 MB)  1.5 s',
-      '    8  n1    n4  catches up  25 % (50 of 200)                                 -  1.5 s',
+      'SHARD  FROM  TO  PHASE                  ENTRIES                          SNAPSHOT    AGE',
+      '    7  n1    n4  copying data                 -  25 % (93.0 MB of about 372.0 MB)  1.5 s',
+      '    8  n1    n4  copying data  25 % (50 of 200)                                 -  1.5 s',
     ]);
   }
 });
@@ -61,7 +61,7 @@ const listed = async (client: FakeClient): Promise<string> => String((await kvct
 
 test('the total is left out until it can be estimated', async (t) => {
   for (const fields of [{}, { part: 0 }, { part: 0.001 }]) {
-    t.regex(await listed(sending([sent(fields)])), /catches up +- +93\.0 MB +1\.5 s\n$/);
+    t.regex(await listed(sending([sent(fields)])), /copying data +- +93\.0 MB +1\.5 s\n$/);
   }
 });
 
@@ -90,9 +90,9 @@ test('no node is queried unless a replica is copied, and a denied query only cos
     };
     return client;
   };
-  t.regex(await listed(denying(aMove({ phase: 'cleaning' }))), /clears the old one away/);
+  t.regex(await listed(denying(aMove({ phase: 'cleaning' }))), /removing the old replica/);
   t.is(queries, 0);
-  t.regex(await listed(denying(atStart)), /catches up +0 % \(0 of 200\)/);
+  t.regex(await listed(denying(atStart)), /copying data +0 % \(0 of 200\)/);
   t.is(queries, 4);
 });
 
@@ -106,8 +106,8 @@ test('shard move --wait shows the bytes, in a line for every 10 %', async (t) =>
   const argv = ['shard', 'move', '7', '--from', 'n1', '--to', 'n4', '--wait-timeout', '4s'];
   const { err } = await kvctl(argv, { client, clock });
   t.deepEqual(err.match(/^shard 7 from.*/gm)?.slice(), [
-    'shard 7 from n1 to n4    0 %  1.0 MB of about 20.0 MB  catches up',
-    'shard 7 from n1 to n4   10 %  2.0 MB of about 20.0 MB  catches up',
-    'shard 7 from n1 to n4   20 %  4.0 MB of about 20.0 MB  catches up',
+    'shard 7 from n1 to n4    0 %  1.0 MB of about 20.0 MB  copying data',
+    'shard 7 from n1 to n4   10 %  2.0 MB of about 20.0 MB  copying data',
+    'shard 7 from n1 to n4   20 %  4.0 MB of about 20.0 MB  copying data',
   ]);
 });

@@ -32,14 +32,18 @@ const drained = viewWith({ condition: 'drained', replicas: 0 });
 
 test('drain, recommission and set send one admin command and print the epoch', async (t) => {
   for (const [argv, request, said] of [
-    [['drain', 'n2'], { op: 'drain', node: 'n2' }, 'n2 is being drained (epoch 43); --wait stays until it is\n'],
-    [['recommission', 'n2'], { op: 'recommission', node: 'n2' }, 'n2 is up (epoch 43)\n'],
+    [
+      ['drain', 'n2'],
+      { op: 'drain', node: 'n2' },
+      'n2 is being drained. To wait until it can be stopped, add --wait\n',
+    ],
+    [['recommission', 'n2'], { op: 'recommission', node: 'n2' }, 'n2 is back in service\n'],
     [
       ['set', 'n2', '--weight', '2', '--zone', 'b'],
       { op: 'setNode', node: 'n2', weight: 2, zone: 'b' },
-      'n2: weight 2, zone b (epoch 43)\n',
+      'n2: weight 2, zone b\n',
     ],
-    [['set', 'n2', '--weight', '0.5'], { op: 'setNode', node: 'n2', weight: 0.5 }, 'n2: weight 0.5 (epoch 43)\n'],
+    [['set', 'n2', '--weight', '0.5'], { op: 'setNode', node: 'n2', weight: 0.5 }, 'n2: weight 0.5\n'],
   ] as const) {
     const client = clientWith([aView(threeNodes())]);
     const { code, out, err } = await node(argv, client);
@@ -139,21 +143,29 @@ test('the reason why a drain is blocked is reported once', async (t) => {
   const stuck = viewWith({ condition: 'draining', liveness: 'dead' }, { problems: ['shard 3 has nowhere to go'] });
   const { err } = await node(['drain', 'n2', '--wait'], clientWith([stuck, stuck, stuck, drained]));
   t.is(err.match(/problem: shard 3 has nowhere to go/g)?.length, 1);
-  t.regex(err, /the node is dead/);
+  t.regex(err, /the node is unreachable/);
 });
 
 test('--wait-timeout ends the wait, not the drain', async (t) => {
   const { code, err } = await node(['drain', 'n2', '--wait-timeout', '3s'], clientWith([draining(1, 1)]));
   t.is(code, 6);
-  t.regex(err, /TIMEOUT: timed out after 3s: node n2 holds replicas still; they go on being moved away/);
+  t.regex(err, /TIMEOUT: timed out after 3s: node n2 still has replicas; the drain continues in the background/);
   const silent = clientWith([new RingraftError('NO_LEADER', 'gone')]);
   t.is((await node(['drain', 'n2', '--wait-timeout', '3s'], silent)).code, 6, 'nor does silence make it longer');
 });
 
 test('Ctrl-C while waiting gives exit code 130, and the command stays in effect', async (t) => {
   for (const [argv, turn, said] of [
-    [['drain', 'n2', '--wait'], draining(1, 1), /stays in force: n2 goes on draining; `kvctl node recommission n2`/],
-    [['decommission', 'n2', '--wait'], draining(1, 1), /stays in force: n2 goes on draining; .*decommission n2/],
+    [
+      ['drain', 'n2', '--wait'],
+      draining(1, 1),
+      /n2 is still being drained\. To cancel, run `kvctl node recommission n2`/,
+    ],
+    [
+      ['decommission', 'n2', '--wait'],
+      draining(1, 1),
+      /n2 is still being drained\. Run this command again to remove it/,
+    ],
   ] as const) {
     const interrupt = new AbortController();
     let looks = 0;
@@ -184,13 +196,13 @@ test('Ctrl-C does not wait for a response that never comes', async (t) => {
   };
   const { code, err } = await node(['drain', 'n2', '--wait'], client, { signal: interrupt.signal });
   t.is(code, 130);
-  t.regex(err, /stays in force/);
+  t.regex(err, /stopped waiting, but n2 is still being drained/);
 });
 
 test('a drain that is cancelled meanwhile is a conflict, but is done if the node was removed', async (t) => {
   const back = await node(['drain', 'n2', '--wait'], clientWith([draining(1, 1), viewWith({})]));
   t.is(back.code, 4);
-  t.regex(back.err, /n2 is up again/);
+  t.regex(back.err, /the drain of n2 was cancelled/);
   const gone = await node(['drain', 'n2', '--wait'], clientWith([draining(1, 0), aView([aNodeView('n1')])]));
   t.is(gone.code, 0);
 });
@@ -210,7 +222,7 @@ test('decommission of a node that holds nothing is done at once', async (t) => {
   const client = clientWith([aView(threeNodes())]);
   const { code, out } = await node(['decommission', 'n2', '--force'], client);
   t.is(code, 0);
-  t.is(out.toString(), 'n2 is out of the cluster (epoch 43)\n');
+  t.is(out.toString(), 'n2 was removed from the cluster\n');
   t.deepEqual(ordersOf(client), [{ op: 'decommission', node: 'n2', force: true }]);
 });
 
@@ -218,7 +230,10 @@ test('decommission without --wait of a node that holds data says how to proceed,
   const client = clientWith([draining(3, 0)], removingAt(99).onOrder);
   const { code, err } = await node(['decommission', 'n2'], client);
   t.is(code, 1);
-  t.regex(err, /^kvctl: BUSY: n2 still holds replicas and is being drained: `kvctl node decommission n2 --wait`/);
+  t.regex(
+    err,
+    /^kvctl: BUSY: n2 still has replicas, and is now being drained\. To wait and then remove it, run `kvctl node decommission n2 --wait`/,
+  );
   t.is(ordersOf(client).length, 1);
 });
 
@@ -237,7 +252,7 @@ test('decommission --wait succeeds if another client removed the node, and fails
     clientWith([draining(1, 0), aView([aNodeView('n1')], { epoch: 60 })], removingAt(9).onOrder),
   );
   t.is(gone.code, 0);
-  t.regex(gone.out.toString(), /out of the cluster \(epoch 60\)/);
+  t.regex(gone.out.toString(), /n2 was removed from the cluster/);
   const back = await node(['decommission', 'n2', '--wait'], clientWith([viewWith({})], removingAt(9).onOrder));
   t.is(back.code, 4);
 });

@@ -56,7 +56,7 @@ test('damaged replicas have a column when there are any, and a full disk a warni
   const client = clusterTelling(first({ wal }), aNode('n2', [damaged]), 'down');
   const text = (await kvctl(['node', 'ls'], { client })).out.toString();
   t.regex(text, /QUIET {2}DAMAGED/);
-  t.regex(text, /^warning: the disk of n1's log is full$/m);
+  t.regex(text, /^warning: n1 cannot write its log because the disk is full\. Free disk space or enlarge the disk$/m);
 });
 
 test('a disk that is much slower than the others is named, with both times', async (t) => {
@@ -70,10 +70,10 @@ test('two nodes that disagree about a third indicate a one-way link', async (t) 
   const third = aNode('n3', [onNode(3)], { peers: [aPeer('n1', 10), aPeer('n2', 10)] });
   const deaf = first({ peers: [aPeer('n2', 20), aPeer('n3', 12_000, true)] });
   t.deepEqual(await warningsOf(deaf, second(), third), [
-    'n2 hears n3, n1 does not (not for 12.0 s): a link that works one way only?',
+    'messages from n3 reach n2, but not n1 (last contact 12.0 s ago). Check the network and the NATS routes between them',
   ]);
   const never = first({ peers: [aPeer('n2', 20), aPeer('n3', null, true)] });
-  t.regex((await warningsOf(never, second(), third))[0] ?? '', /n1 does not \(never\)/);
+  t.regex((await warningsOf(never, second(), third))[0] ?? '', /but not n1 \(no contact yet\)/);
 });
 
 test('a node that just died is not a disagreement; a node that only kvctl reaches is reported', async (t) => {
@@ -82,7 +82,9 @@ test('a node that just died is not a disagreement; a node that only kvctl reache
   const both = second({ peers: [aPeer('n1', 5), aPeer('n3', 9000, true)] });
   const cut = aNode('n3', [onNode(3)], { peers: [] });
   const deaf = first({ peers: [aPeer('n2', 20), aPeer('n3', 9000, true)] });
-  t.deepEqual(await warningsOf(deaf, both, cut), ['n3 answers here, but no other node hears it']);
+  t.deepEqual(await warningsOf(deaf, both, cut), [
+    'n3 responds to kvctl, but its messages reach no other node. Check the network and the NATS routes',
+  ]);
   t.deepEqual(await warningsOf(deaf, both, 'down'), [], 'what is down is heard by nobody');
 });
 
@@ -181,10 +183,10 @@ test('a warning appears when the manager and kvctl disagree about a node', async
     return (await listed(client)).warnings;
   };
   t.deepEqual(await warningsWith({}, 'silent', second(), 'down'), [
-    'n1 is alive to the manager, but does not answer here',
+    'n1 does not respond to kvctl, although the manager reports it alive. If this persists, check its load and the NATS routes',
   ]);
   t.deepEqual(await warningsWith({ liveness: 'dead' }, first(), second(), 'down'), [
-    'n1 answers here, but is dead to the manager',
+    'n1 responds to kvctl, but the manager cannot reach it. If this persists, check the network and the NATS routes',
   ]);
   t.deepEqual(await warningsWith({ liveness: 'dead' }, 'down', second(), 'down'), []);
 });

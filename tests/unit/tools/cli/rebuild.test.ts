@@ -56,7 +56,7 @@ test('shard rebuild sends one request to the node, and does not wait by default'
   const { code, err, out } = await kvctl(['shard', 'rebuild', '7', '--node', 'n2'], { client });
   t.is(code, 0);
   t.deepEqual(client.calls, asked);
-  t.regex(err, /^shard 7: n2 gives up its replica/);
+  t.regex(err, /^shard 7: n2 is discarding its replica/);
   t.is(out.length, 0);
 });
 
@@ -69,10 +69,10 @@ test('with --wait it shows progress until a new replica votes', async (t) => {
   t.is(code, 0, err);
   t.deepEqual(client.calls, asked);
   t.deepEqual(err.split('\n').slice(1), [
-    'shard 7 on n2: waits for the leader to take it in',
-    'shard 7 on n2: catches up with the leader',
-    'shard 7 on n2: waits for the leader to take it in',
-    'shard 7 on n2: votes again',
+    'shard 7 on n2: waiting for the leader to add the new replica',
+    'shard 7 on n2: catching up with the leader',
+    'shard 7 on n2: waiting for the leader to add the new replica',
+    'shard 7 on n2: rebuilt and voting again',
     '',
   ]);
 });
@@ -81,7 +81,7 @@ test('with --wait a replica that does not come back gives a timeout that says th
   const client = clientWith(shard(), damaged);
   const { code, err } = await kvctl(['shard', 'rebuild', '7', '--node', 'n2', '--wait', '-t', '250ms'], { client });
   t.is(code, 6);
-  t.regex(err, /it goes on by itself/);
+  t.regex(err, /The rebuild continues/);
 });
 
 test('an unknown shard gives exit code 1, no majority 5, and a change in progress 1', async (t) => {

@@ -111,7 +111,7 @@ test('the drawing distinguishes leader, replica and neither without colour', (t)
       'n2 z  ▒▒▒ ███ ··· ▒▒▒',
       'n3 z  ··· ▒▒▒ ███ ···',
       '',
-      '█ should lead   ▒ has a replica   · has none',
+      '█ preferred leader   ▒ replica   · no replica',
       '',
     ].join('\n'),
   );
@@ -131,7 +131,7 @@ test('ring plan says what would move, and where', async (t) => {
   const { code, out, err } = await ring(['plan', '--add', 'n4:d']);
   t.is(code, 0, err);
   const lines = out.toString().split('\n');
-  t.is(lines[1], '6 of 24 replicas would move (25.0 %; ideal is 6, ratio 1.00); bytes unknown');
+  t.is(lines[1], '6 of 24 replicas would move (25.0 %; ideal is 6, ratio 1.00); data size not estimated');
   t.regex(lines[2] as string, /^NODE +ZONE +WEIGHT +NOW +GAINS +LOSES +THEN +FAIR$/);
   t.regex(out.toString(), /\nn4 +d +1 +0 +\+6 +- +6 +6\n$/);
 });
@@ -226,21 +226,21 @@ test('invalid arguments give exit code 2 and show the valid form', async (t) => 
     [['nonsense'], /unknown command "ring nonsense"; ring has these commands: plan/],
     [['plan', '--draw'], /unknown option --draw/],
     [['plan', '--add'], /add/],
-    [['plan', '--add', 'n4'], /--add takes node:zone, node:zone:weight or node:weight:zone, not n4/],
+    [['plan', '--add', 'n4'], /--add must be node:zone, node:zone:weight or node:weight:zone, not n4/],
     [['plan', '--add', 'n4:0:d'], /the weight is a number above 0/],
-    [['plan', '--add', 'n4:d:1:2'], /--add takes node:zone/],
+    [['plan', '--add', 'n4:d:1:2'], /--add must be node:zone/],
     [['plan', '--add', 'N4:d'], /"N4" is no node id/],
     [['plan', '--add', 'n4:D'], /"D" is no name of a zone/],
     [['plan', '--add', 'n4:d:0'], /above 0 and at most 1000, not "0"/],
     [['plan', '--add', 'n4:d:heavy'], /above 0 and at most 1000, not "heavy"/],
     [['plan', '--add', 'n4:d', '--add', 'n4:e'], /n4 is given more than once/],
     [['plan', '--add', 'n2:d', '--remove', 'n2'], /n2 is given more than once/],
-    [['plan', '--add', 'n2:d'], /n2 is in the cluster already/],
-    [['plan', '--remove', 'node9'], /there is no node node9\n/],
-    [['plan', '--remove', 'n33'], /there is no node n33; did you mean n3\?/],
-    [['plan', '--remove', 'n3'], /3 replicas need as many nodes, there would be 2/],
+    [['plan', '--add', 'n2:d'], /node n2 already exists/],
+    [['plan', '--remove', 'node9'], /node node9 not found\n/],
+    [['plan', '--remove', 'n33'], /node n33 not found; did you mean n3\?/],
+    [['plan', '--remove', 'n3'], /replication factor 3 requires at least 3 nodes, but the plan leaves 2/],
     [['plan', '--replication', '0'], /--replication is a whole number of at least 1/],
-    [['plan', '--replication', '4'], /4 replicas need as many nodes, there would be 3/],
+    [['plan', '--replication', '4'], /replication factor 4 requires at least 4 nodes, but the plan leaves 3/],
     [['--offline', '-c', '/nonexistent/cluster.config.json'], /cannot read the configuration/],
   ];
   for (const [argv, message] of cases) {
@@ -275,7 +275,7 @@ test('ring reports moves in progress, and with --shards the leaving replicas and
   );
   client.clusterMap = { map: { ...map, shards }, leaders };
   const text = (await ring(['--shards'], client)).out.toString();
-  t.regex(text, /\n1 shard is being moved: `kvctl shard moves`\n/);
+  t.regex(text, /\n1 shard is being moved; see `kvctl shard moves`\n/);
   t.regex(text, /\nsystem {2}none +n\d n\d n\d\n/);
   t.regex(text, /\n +3 {2}40000000-5fffffff {2}n\d n\d \(leaving: n9\)\n/);
   const json = jsonOf(await ring(['-o', 'json'], client));

@@ -99,10 +99,10 @@ test('del --prefix removes the matching keys after confirmation', async (t) => {
   t.is(unasked.code, 2);
   t.regex(
     unasked.err,
-    /Remove 2 keys below a\/ from bucket default, for good\? Standard input is not a terminal, so pass --yes/,
+    /Permanently remove 2 keys with prefix a\/ from bucket default\? Standard input is not a terminal, so pass --yes/,
   );
   const dry = await kvctl(['del', '--prefix', 'a/', '--yes', '--dry-run'], { client });
-  t.deepEqual([dry.code, dry.out.toString()], [0, '2 keys below a/\n']);
+  t.deepEqual([dry.code, dry.out.toString()], [0, '2 keys with prefix a/\n']);
   t.is(keysOf(client).length, 3);
   const done = await kvctl(['del', '-p', 'a/', '-y'], { client });
   t.deepEqual([done.code, done.out.toString(), done.err], [0, 'removed 2 keys\n', '']);
@@ -171,7 +171,7 @@ test('more keys than fit in a request are removed, and a failure says how far it
   t.deepEqual([code, out.toString()], [5, '']);
   t.regex(
     err,
-    /removed 1,000 keys before that; to do it again goes on\nkvctl: NO_LEADER: some keys were removed; then: no leader \(outcome unknown: it may have taken effect, or may still do so\)\n$/,
+    /removed 1,000 keys before the error; run the command again to remove the rest\nkvctl: NO_LEADER: some keys were removed; then: no leader \(outcome unknown: it may have taken effect, or may still do so\)\n$/,
   );
 });
 

@@ -51,13 +51,13 @@ test("each shard's comparison is requested once from every node; all equal gives
   const fake = client();
   const { code, out, err } = await run(['shard', 'check'], fake);
   t.is(code, 0, err);
-  t.is(out.toString(), 'the replicas of every shard hold the same\n');
+  t.is(out.toString(), 'the replicas of every shard match\n');
   t.deepEqual(
     fake.calls.filter(({ what }) => what === 'compare').map(({ bucket }) => bucket),
     ['0,1,2', '0,1,2', '0,1,2'],
   );
   const two = await run(['shard', 'check', '1', '2'], client());
-  t.is(two.out.toString(), 'the replicas of shards 1 and 2 hold the same\n');
+  t.is(two.out.toString(), 'the replicas of shards 1 and 2 match\n');
   t.is((await run(['shard', 'check', '7'], client())).code, 1);
 });
 
@@ -69,9 +69,9 @@ test('differences and failed comparisons are reported, with exit code 1', async 
   t.is(
     out.toString(),
     [
-      'the replicas of 1 of 3 shards hold the same',
-      'shard 1: n2 differs from n1 and n3, and is to be replaced',
-      'shard 2: n1, n2 and n3 differ, and no majority holds the same: nothing is replaced',
+      'the replicas of 1 of 3 shards match',
+      'shard 1: n2 differs from n1 and n3, and will be replaced automatically',
+      'shard 2: n1, n2 and n3 differ, and no majority agrees, so nothing is repaired automatically (docs/operations.md#replicas-that-differ)',
       'shard 2: n3 could not be compared',
       '',
     ].join('\n'),
@@ -114,7 +114,7 @@ test('bucket info reports the shards that differ in this bucket, and when the fi
   const differing = [{ difference: decided }, {}];
   t.is(
     await info('default', differing),
-    'replicas     not equal, checked 1 m ago\n             shard 1: n2 differs from n1 and n3, and is to be replaced\n',
+    'replicas     not equal, checked 1 m ago\n             shard 1: n2 differs from n1 and n3, and will be replaced automatically\n',
   );
   t.is(await info('sessions', differing), 'replicas     equal, checked 1 m ago\n');
   const older = new FakeClient();
@@ -158,7 +158,7 @@ test('leaderless replicas are compared too, and the reported differences were fo
   const equal = leaderlessClient(before, {});
   const { code, out, err } = await run(['shard', 'check'], equal);
   t.is(code, 0, err);
-  t.is(out.toString(), 'the replicas of every shard hold the same\n');
+  t.is(out.toString(), 'the replicas of every shard match\n');
   const orders = equal.calls.filter(({ what }) => what === 'compareLeaderless').map(({ bucket }) => bucket);
   t.deepEqual(orders.slice(0, 3), ['1,2', '1,2', '1,2'], 'the system shard has none');
 
@@ -168,9 +168,9 @@ test('leaderless replicas are compared too, and the reported differences were fo
   t.is(
     found.out.toString(),
     [
-      'the replicas of 1 of 3 shards hold the same',
-      'leaderless copies of shard 1: n2 differs from n1 and n3, and is to be filled anew',
-      'leaderless copies of shard 2: n2 could not be compared',
+      'the replicas of 1 of 3 shards match',
+      'leaderless replicas of shard 1: n2 differs from n1 and n3, and will be refilled automatically',
+      'leaderless replicas of shard 2: n2 could not be compared',
       '',
     ].join('\n'),
   );
@@ -190,8 +190,8 @@ test('Raft replicas are compared even if a node cannot compare leaderless replic
   };
   const { code, out, err } = await run(['shard', 'check'], fake);
   t.is(code, 0);
-  t.is(out.toString(), 'the replicas of every shard hold the same\n');
-  t.regex(err, /leaderless copies are not compared: n2 /);
+  t.is(out.toString(), 'the replicas of every shard match\n');
+  t.regex(err, /leaderless replicas are not compared\. To include them, upgrade n2\n/);
 });
 
 test('bucket info of a leaderless bucket reports on its replicas', async (t) => {
@@ -207,7 +207,7 @@ test('bucket info of a leaderless bucket reports on its replicas', async (t) => 
   const difference = { ...decided, buckets: [bucketId(3)] };
   t.is(
     await info('carts', [{ ...one, difference }, other]),
-    'replicas     not equal, checked 1 m ago\n             shard 1: n2 differs from n1 and n3, and is to be filled anew\n',
+    'replicas     not equal, checked 1 m ago\n             shard 1: n2 differs from n1 and n3, and will be refilled automatically\n',
   );
   t.is(await info('default', [{ ...one, difference }, other]), 'replicas     not compared yet\n');
 });
@@ -216,7 +216,7 @@ test('status says that leaderless replicas differ, and fails', async (t) => {
   const nodes = [aNode('n1', [aLeader()], { counters: { leaderlessDiffering: 1 } }), aNode('n2', [onNode(2)])];
   const { code, out } = await kvctl(['status'], { client: clusterTelling(...nodes, aNode('n3', [onNode(3)])) });
   t.is(code, 1);
-  t.regex(out.toString(), /the leaderless copies of 1 shard do not hold the same, as n1 found/);
+  t.regex(out.toString(), /n1 found that the leaderless replicas of 1 shard differ/);
 });
 
 test('status and shard info say that replicas differ, and fail', async (t) => {
@@ -228,7 +228,7 @@ test('status and shard info say that replicas differ, and fail', async (t) => {
   );
   const status = await kvctl(['status'], { client: told });
   t.is(status.code, 1);
-  t.regex(status.out.toString(), /^problem: the replicas do not hold the same. shard 7: n1, n2 and n3 differ/m);
+  t.regex(status.out.toString(), /^problem: the replicas of shard 7 differ: n1, n2 and n3 differ/m);
   const info = await kvctl(['shard', 'info', '7'], { client: told });
-  t.regex(info.out.toString(), /its replicas do not hold the same: n1, n2 and n3 differ/);
+  t.regex(info.out.toString(), /its replicas differ: n1, n2 and n3 differ/);
 });

@@ -43,10 +43,10 @@ test('shard move sends the command and does not wait by default; --cancel cancel
   const client = clientWith([still]);
   const moved = await shard(move, client);
   t.is(moved.code, 0, moved.err);
-  t.is(moved.out.toString(), 'shard 7 moves from n1 to n4 (epoch 43)\n');
+  t.is(moved.out.toString(), 'shard 7 is moving from n1 to n4\n');
   const cancelled = await shard(['move', '--cancel', '7'], client);
   t.is(cancelled.code, 0, cancelled.err);
-  t.is(cancelled.out.toString(), 'shard 7: its move is cancelled (epoch 43)\n');
+  t.is(cancelled.out.toString(), 'cancelled the move of shard 7\n');
   t.deepEqual(ordersOf(client), [
     { op: 'move', shard: 7, from: 'n1', to: 'n4' },
     { op: 'cancelMove', shard: 7 },
@@ -71,11 +71,11 @@ test('shard move --wait shows the entries, and is done when the map has no leavi
   t.is(code, 0, err);
   t.is(out.toString(), 'shard 7 has moved from n1 to n4\n');
   t.deepEqual(err.trimEnd().split('\n'), [
-    'shard 7 from n1 to n4  waits for its turn',
-    'shard 7 from n1 to n4  asks for a replica',
-    'shard 7 from n1 to n4   20 %  50 of 200 entries  catches up',
+    'shard 7 from n1 to n4  queued behind other moves',
+    'shard 7 from n1 to n4  creating the replica',
+    'shard 7 from n1 to n4   20 %  50 of 200 entries  copying data',
     'shard 7 from n1 to n4  waiting for a manager to be elected',
-    'shard 7 from n1 to n4  100 %  200 of 200 entries  changes its voters',
+    'shard 7 from n1 to n4  100 %  200 of 200 entries  switching voters',
   ]);
 });
 
@@ -95,7 +95,7 @@ test('a move that was cancelled is a conflict, not done', async (t) => {
 test('--wait-timeout and Ctrl-C end the waiting, not the move', async (t) => {
   const late = await shard([...move, '--wait-timeout', '1s'], clientWith([underWay(1)]));
   t.is(late.code, 6);
-  t.regex(late.err, /the move goes on/);
+  t.regex(late.err, /the move continues in the background/);
   const interrupt = new AbortController();
   const client = clientWith([underWay(1)]);
   const answer = client.onManage;
@@ -105,7 +105,7 @@ test('--wait-timeout and Ctrl-C end the waiting, not the move', async (t) => {
   };
   const { code, err, out } = await shard([...move, '--wait'], client, { signal: interrupt.signal });
   t.is(code, 130);
-  t.regex(err, /stays in force: the move goes on; `kvctl shard move --cancel 7`/);
+  t.regex(err, /but the move continues\. To cancel it, run `kvctl shard move --cancel 7`/);
   t.is(out.length, 0);
 });
 
@@ -122,14 +122,14 @@ test('shard moves lists the moves in progress, as text and as JSON', async (t) =
   t.is(
     out.toString(),
     [
-      '2 replicas under way, 1,200 wait',
-      ' SHARD  FROM   TO  PHASE                        ENTRIES    AGE',
-      '     7  n1     n4  catches up          25 % (50 of 200)  1.5 s',
-      'system  (new)  n2  asks for a replica                 -  80 ms',
+      '2 replicas moving, 1,200 queued',
+      ' SHARD  FROM   TO  PHASE                          ENTRIES    AGE',
+      '     7  n1     n4  copying data          25 % (50 of 200)  1.5 s',
+      'system  (new)  n2  creating the replica                 -  80 ms',
       '',
     ].join('\n'),
   );
-  t.is((await shard(['moves'], clientWith([still]))).out.toString(), 'nothing moves\n');
+  t.is((await shard(['moves'], clientWith([still]))).out.toString(), 'nothing is being moved\n');
   const json = JSON.parse((await shard(['moves', '-o', 'json'], clientWith([view]))).out.toString());
   t.like(json, { epoch: 42, waitingMoves: 1200 });
   t.is(json.moves.length, 2);
@@ -146,7 +146,7 @@ test('shard moves --watch continues until Ctrl-C', async (t) => {
   };
   const { code, out } = await shard(['moves', '--watch'], client, { signal: interrupt.signal });
   t.is(code, 0);
-  t.regex(out.toString(), /1 replica under way.*nothing moves/s);
+  t.regex(out.toString(), /1 replica moving.*nothing is being moved/s);
 });
 
 test('invalid arguments give exit code 2, and nothing is sent', async (t) => {

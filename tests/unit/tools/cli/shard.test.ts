@@ -39,7 +39,7 @@ test('shard ls marks leader, learner, damaged and unresponsive replicas', async 
     [
       'SHARD  ARC                LEADER  TERM  COMMIT  APPLIED  LAG  STATE  REPLICAS',
       '    7  00000000-ffffffff  n1         4      10       10   12  quiet  n1* n2+ n3?',
-      '* leads   + learner, does not vote yet   ? its node does not answer, or has none',
+      '* leader   + learner, does not vote yet   ? node does not respond, or has no replica yet',
       '',
     ].join('\n'),
   );
@@ -69,7 +69,7 @@ test('shard info shows the replicas side by side, and has no remarks on a health
   t.is(code, 0);
   t.is(
     out.toString(),
-    `shard 7, arc 00000000-ffffffff, preferred leader n1
+    `shard 7 (00000000-ffffffff), preferred leader n1
 
                   n1        n2        n3
 node              up        up        up
@@ -87,7 +87,7 @@ quiet             no        no        no
 
 configuration: voters n1 (1), n2 (2), n3 (3)
 
-n1, which leads, sees
+followers of leader n1:
 FOLLOWER  REPLICA  STATE      MATCH  NEXT  LACKS  ACTIVE
 n2              2  replicate     10    11      0  yes
 n3              3  replicate     10    11      0  yes
@@ -126,21 +126,27 @@ test('without a leader: exit code 5, and whether the remaining voters could elec
   const client = clusterTelling(aNode('n1', [alone]), 'silent', 'down');
   t.is((await kvctl(['shard', 'info', '7'], { client })).code, 5);
   t.deepEqual(await warningsOf(aNode('n1', [alone]), 'silent', 'down'), [
-    'nobody leads',
-    'no majority: 1 of 3 voters there',
-    'n2 does not answer',
+    'the shard has no leader',
+    'no majority: 1 of 3 voters available. Start the missing nodes',
+    'n2 does not respond',
     'n3 is down',
   ]);
-  t.deepEqual(await warningsOf(aNode('n1', [alone]), aNode('n2', [onNode(2)]), 'down'), ['nobody leads', 'n3 is down']);
+  t.deepEqual(await warningsOf(aNode('n1', [alone]), aNode('n2', [onNode(2)]), 'down'), [
+    'the shard has no leader',
+    'n3 is down',
+  ]);
 });
 
 test('two leaders in different terms mean that one is stale, and two in one term are a violation', async (t) => {
   const follower = aNode('n3', [onNode(3)]);
   const [first, second] = [aLeader({ term: 3 }), aLeader({ term: 4 })];
   t.deepEqual(await warningsOf(aNode('n1', [first]), aNode('n2', [second]), follower), [
-    '2 leaders: n1 in term 3 and n2 in term 4; only the one of the latest term can commit, the other has not heard of it',
+    '2 leaders: n1 in term 3 and n2 in term 4; only the leader of the latest term can commit, and the other steps down once it learns of that term',
   ]);
-  t.regex((await warningsOf(aNode('n1', [second]), aNode('n2', [second]), follower))[0] ?? '', /must never be/);
+  t.regex(
+    (await warningsOf(aNode('n1', [second]), aNode('n2', [second]), follower))[0] ?? '',
+    /two leaders in one term: .* This is a bug/,
+  );
 });
 
 test('a joint configuration, a learner and a transfer in progress are reported', async (t) => {
@@ -149,12 +155,12 @@ test('a joint configuration, a learner and a transfer in progress are reported',
   const joint = { voters: [1, 70_000, 3].map(replicaId), outgoing: [1, 2, 3].map(replicaId), nodes };
   const rest = [aNode('n2', [onNode(70_000, { role: 'learner' })]), aNode('n3', [onNode(3)])] as const;
   t.deepEqual(await warningsOf(aNode('n1', [aLeader({}, joint)]), ...rest), [
-    'the configuration is joint: 70000 on n2 comes for 2 on n2, both majorities count',
+    'the voters are changing (adding 70000 on n2, removing 2 on n2); meanwhile, writes need a majority of both the old and the new voters',
   ]);
   const learning = { learners: [fresh], nodes, transferringTo: replicaId(3) };
   t.deepEqual(await warningsOf(aNode('n1', [aLeader({}, learning)]), ...rest), [
-    'replica 70000 on n2 is a learner: it catches up and does not vote yet',
-    'leadership is being handed to n3',
+    'replica 70000 on n2 is a learner: it is catching up and does not vote yet',
+    'leadership is being transferred to n3',
   ]);
 });
 
@@ -166,16 +172,16 @@ test('a replica that lags, hears nothing, is damaged or is missing is reported o
   const leader = aLeader({ lastIndex: 5000, commitIndex: 5000, appliedIndex: 3000 }, { followers });
   t.deepEqual(await warningsOf(aNode('n1', [leader]), aNode('n2', [onNode(2, { term: 6 })]), aNode('n3', [])), [
     'n1 has 2,000 committed entries still to apply',
-    'n2 is in term 6, its leader in term 4: an election is under way',
-    'n3 holds no replica, or not yet',
-    'n2 does not answer the leader, and lacks 4,900 entries',
-    'n3 is so far behind that it is sent a snapshot',
+    'n2 is in term 6, its leader in term 4: an election is in progress',
+    'n3 has no replica of this shard yet',
+    'n2 does not respond to the leader, and is 4,900 log entries behind',
+    'n3 is far behind, and is catching up from a Raft snapshot',
   ]);
   const damaged = onNode(3, { role: 'damaged', damage: 'segment 3 does not read' });
   const deaf = aLeader({}, { followers: [aFollower(2, { isActive: false })] });
   t.deepEqual(await warningsOf(aNode('n1', [deaf]), 'down', aNode('n3', [damaged])), [
     'n2 is down',
-    'the replica on n3 is damaged and waits to be replaced: segment 3 does not read',
+    'the replica on n3 is damaged and waiting to be replaced: segment 3 does not read',
   ]);
   const quiet = aLeader({ isQuiet: true }, { followers: [aFollower(2, { isActive: false })] });
   t.deepEqual(await warningsOf(aNode('n1', [quiet]), aNode('n2', [onNode(2)]), aNode('n3', [onNode(3)])), []);
@@ -203,11 +209,11 @@ test('shard transfer-leader reports the new leader, the time taken, and that the
     const { code, out, err } = await kvctl(argv, { client });
     t.is(code, 0, err);
     t.deepEqual(client.calls, [{ what: 'transferLeader', bucket: '7', options: { toNode: 'n2' } }]);
-    t.regex(out.toString(), /^shard 7: n2 leads, after \d+ ms \(was n1\)\n$/);
-    t.is(err, 'n1 is preferred for shard 7 and takes over again when it is well\n');
+    t.regex(out.toString(), /^shard 7: n2 became the leader in \d+ ms \(was n1\)\n$/);
+    t.is(err, 'this is temporary: n1 is the preferred leader of shard 7, and takes over again when it is healthy\n');
   }
   const again = await kvctl(['shard', 'transfer-leader', '7', '--to', 'n1'], { client: well() });
-  t.is(again.out.toString(), 'shard 7: n1 leads it already\n');
+  t.is(again.out.toString(), 'shard 7: n1 is already the leader\n');
   t.like(await jsonOf(['shard', 'transfer-leader', '7', '--to', 'n2'], well()), { shard: 7, leader: 'n2', from: 'n1' });
 });
 
@@ -240,7 +246,7 @@ test('shard transfer-leader 0 moves the system shard, whose leader manages the c
   const { code, out, err } = await kvctl(['shard', 'transfer-leader', '0', '--to', 'n2'], { client });
   t.is(code, 0, err);
   t.deepEqual(client.calls, [{ what: 'transferLeader', bucket: '0', options: { toNode: 'n2' } }]);
-  t.regex(out.toString(), /^shard 0: n2 leads, after \d+ ms \(was n1\)\n$/);
+  t.regex(out.toString(), /^shard 0: n2 became the leader in \d+ ms \(was n1\)\n$/);
 });
 
 test('help has examples', async (t) => {
@@ -268,11 +274,11 @@ test('shard ls marks a leaving replica as long as its node may hold it', async (
   const [n1, n2] = [aNode('n1', [aLeader()]), aNode('n2', [onNode(2)])];
   const textOf = async (...told: readonly Told[]): Promise<string> =>
     (await kvctl(['shard', 'ls'], { client: leavingCluster(...told) })).out.toString();
-  t.regex(await textOf(n1, n2, aNode('n3', [onNode(3)])), / n1\* n2 n3-\n\* leads {3}- is to go\n$/);
+  t.regex(await textOf(n1, n2, aNode('n3', [onNode(3)])), / n1\* n2 n3-\n\* leader {3}- being moved away\n$/);
   t.regex(await textOf(n1, n2, 'down'), / n1\* n2 n3\?-\n/);
-  t.regex(await textOf(n1, n2, aNode('n3', [])), / n1\* n2\n\* leads\n$/);
+  t.regex(await textOf(n1, n2, aNode('n3', [])), / n1\* n2\n\* leader\n$/);
   const { out } = await kvctl(['shard', 'info', '7'], { client: leavingCluster(n1, n2, aNode('n3', [onNode(3)])) });
-  t.regex(out.toString(), /^a move is under way: leaving n3$/m);
+  t.regex(out.toString(), /^a replica is being moved off n3$/m);
 });
 
 test('shard ls and info include the system shard if nodes report it', async (t) => {
@@ -289,7 +295,7 @@ test('shard ls and info include the system shard if nodes report it', async (t) 
   t.like(json.system, { shard: 0, arc: 'system', leader: 'n1' });
   const info = await kvctl(['shard', 'info', '0'], { client });
   t.is(info.code, 0, info.err);
-  t.regex(info.out.toString(), /^shard 0, arc system, preferred leader n1\n/);
+  t.regex(info.out.toString(), /^shard 0 \(system\), preferred leader n1\n/);
   const older = clusterTelling(aNode('n1', [aLeader()]), aNode('n2', [onNode(2)]), aNode('n3', [onNode(3)]));
   t.is(JSON.parse((await kvctl(['shard', 'ls', '-o', 'json'], { client: older })).out.toString()).system, null);
 });

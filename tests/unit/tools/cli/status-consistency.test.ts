@@ -90,6 +90,17 @@ test('no part of the status contradicts another', async (t) => {
   await t.notThrowsAsync(fc.assert(property, { numRuns: 60 }));
 });
 
+test('the status names no leading node while no shard has a leader', async (t) => {
+  t.regex((await run(clusterOf(['down', 'down', 'ok']), 'status')).text, /^leaders: none$/m);
+  t.regex((await run(clusterOf(['ok', 'down', 'ok']), 'status')).text, /^leaders: spread /m);
+});
+
+test('the cluster status does not count a stopped node as up', async (t) => {
+  const client = clusterOf(['down', 'ok', 'ok']);
+  client.onManage = managing([aView([aNodeView('n1', { liveness: 'left' }), aNodeView('n2'), aNodeView('n3')])]);
+  t.regex((await run(client, 'cluster status')).text, /^nodes +3: 1 stopped, 2 alive$/m);
+});
+
 test('every command names the node that waits for a snapshot', async (t) => {
   const client = clusterOf(['ok', 'ok', 'snapshot']);
   const reason = /n3 is not ready: its replica of the system shard needs a snapshot/;

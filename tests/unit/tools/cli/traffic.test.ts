@@ -28,16 +28,16 @@ test('hot combines the keys of all nodes, and gives advice when one stands out',
   t.is(code, 0);
   t.regex(text, /^KEY +BUCKET +READS\/S +WRITES\/S\nnews +default +2,700 +0\n\{u1\}\/b +default +0 +500\n/);
   t.regex(text, /SHARD +READS\/S +WRITES\/S\n1 +3,000 +2,000\n/);
-  t.regex(text, /news has 90 ?% of all reads: with --consistency one/);
+  t.regex(text, /news has 90 ?% of all reads\. Read it at consistency level one/);
   t.regex(text, /\{u1\}\/b has 25 ?% of all writes/);
-  t.notRegex(text, /smaller tags/);
+  t.notRegex(text, /more hash tags/);
 });
 
 test('hot reports shards even when the load on keys is uniform', async (t) => {
   const client = clientOf();
   const shards = [{ shardId: 1, readsPerSecond: 0, writesPerSecond: 100 }];
   client.trafficOf = () => ({ seconds: 30, keys: [], shards, slow: [] });
-  t.regex((await kvctl(['hot'], { client })).out.toString(), /^no key stands out\n\nSHARD .*\n1 +0 +300\n$/);
+  t.regex((await kvctl(['hot'], { client })).out.toString(), /^no hot keys\n\nSHARD .*\n1 +0 +300\n$/);
 });
 
 test('hot: a split is advised for a busy shard, unless one key or tag has most of it', async (t) => {
@@ -58,8 +58,8 @@ test('hot: a split is advised for a busy shard, unless one key or tag has most o
   client.trafficOf = (node) => (node === 'n1' ? { ...idle, keys, tags, shards } : idle);
   const { advice } = JSON.parse((await kvctl(['hot', '-o', 'json'], { client })).out.toString());
   t.is(advice.length, 3);
-  t.regex(advice[0], /^\{a\}\/counter has 27 % of all writes.*no split helps$/);
-  t.regex(advice[1], /^keys with \{tenant\} have 28 %.*no split helps$/);
+  t.regex(advice[0], /^\{a\}\/counter has 27 % of all writes.*splitting the shard does not help$/);
+  t.regex(advice[1], /^keys with \{tenant\} have 28 %.*splitting the shard does not help$/);
   t.regex(advice[2], /^shard 3 has 29 %.*`kvctl shard split 3`.*autoSplit=on/);
 });
 

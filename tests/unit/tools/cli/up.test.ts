@@ -95,7 +95,7 @@ test('up names the nodes that keep their state in LevelDB, and says nothing of t
   local.kill('n2');
   const { code, err } = await local.run(['up']);
   t.is(code, 0, err);
-  t.regex(err, /^the state is kept in LevelDB, not RocksDB: n2$/m);
+  t.regex(err, /^nodes that use LevelDB instead of RocksDB: n2$/m);
 });
 
 test('up ends when its nats-server has stopped, even if another process responds on that port', async (t) => {

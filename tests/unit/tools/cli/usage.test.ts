@@ -77,7 +77,9 @@ test('every error code maps to its exit code', async (t) => {
     client.failure = new RingraftError(code, 'the reason');
     const ran = await kvctl(['get', 'k'], { client });
     t.is(ran.code, exit, code);
-    const advice = ['NO_LEADER', 'NO_QUORUM', 'TIMEOUT'].includes(code) ? '; if a majority is lost, .*' : '';
+    const advice = ['NO_LEADER', 'NO_QUORUM', 'TIMEOUT'].includes(code)
+      ? '; run `kvctl status` and start the nodes that are down .*'
+      : '';
     t.regex(ran.err, new RegExp(`^kvctl: ${code}: the reason${advice}\n$`));
     t.is(client.closed, 1, 'the client is closed');
   }

@@ -110,7 +110,7 @@ test('after a replica fails the next one continues, and the other replicas of it
     records,
     from((key) => (isBroken(key) ? 'n2' : 'n1')),
   );
-  t.regex(err, /n1 does not serve shard 2/);
+  t.regex(err, /n1 cannot serve shard 2/);
 });
 
 test('a range with no replica, an empty one or a failing one is named, and --partial saves the rest', async (t) => {
@@ -150,7 +150,7 @@ test('--partial needs level one, and an environment variable sets neither', asyn
   for (const command of [['export'], ['backup', 'create', 'nowhere']]) {
     const { code, err } = await kvctl([...command, '--partial'], { env: { ...namedServer, KVCTL_CONSISTENCY: 'one' } });
     t.is(code, 2);
-    t.regex(err, /--partial goes with --consistency one/);
+    t.regex(err, /--partial requires --consistency one/);
   }
 });
 

@@ -61,9 +61,9 @@ test('in a healthy shard any one node may stop, and all count as back', (t) => {
 
 test('if one of three is down, behind, without a leader or damaged, only that one may stop', (t) => {
   for (const [third, said] of [
-    [undefined, /n3: it does not answer/],
+    [undefined, /n3: it does not respond/],
     ['nothing', /n3: it has no replica of shard 7/],
-    [{ appliedIndex: 3999 }, /n3: it lacks 1,001 entries of shard 7/],
+    [{ appliedIndex: 3999 }, /n3: it is 1,001 entries behind the log of shard 7/],
     [{ leaderNode: null }, /n3: it knows of no leader of shard 7/],
     [{ role: 'candidate' }, /n3: it knows of no leader of shard 7/],
     [{ role: 'learner' }, /n3: its replica of shard 7 does not vote yet/],
@@ -73,7 +73,7 @@ test('if one of three is down, behind, without a leader or damaged, only that on
     t.regex(reasonToKeep('n1', hurt) ?? '', /without it shard 7 would have no majority/);
     t.regex(reasonToKeep('n2', hurt) ?? '', said);
     t.is(reasonToKeep('n3', hurt), undefined);
-    t.regex(missingOf('n3', hurt) ?? '', third === undefined ? /does not answer/ : /shard 7/);
+    t.regex(missingOf('n3', hurt) ?? '', third === undefined ? /does not respond/ : /shard 7/);
   }
   t.is(reasonToKeep('n2', situation([{}, {}, { appliedIndex: 4000 }])), undefined, 'a little behind is usual');
 });
@@ -94,7 +94,7 @@ test('a shard without a leader needs every replica', (t) => {
 test('the system shard counts like any other', (t) => {
   const behind = situation([{}, {}, { appliedIndex: 0 }], {}, systemShardId);
   t.regex(reasonToKeep('n2', behind) ?? '', /without it the system shard would have no majority/);
-  t.regex(missingOf('n3', behind) ?? '', /lacks 5,000 entries of the system shard/);
+  t.regex(missingOf('n3', behind) ?? '', /is 5,000 entries behind the log of the system shard/);
   t.is(
     missingOf('n3', situation(['nothing', 'nothing', 'nothing'], {}, systemShardId)),
     'it has no replica of the system shard',
@@ -125,13 +125,13 @@ function filling(incomplete: readonly (number | undefined)[], bucket = leaderles
 test('while leaderless replicas are being filled their node is not back, and the other nodes must stay', (t) => {
   const third = filling([0, 0, 2]);
   t.is(missingOf('n1', third), undefined);
-  t.is(missingOf('n3', third), '2 of its leaderless copies are being filled');
+  t.is(missingOf('n3', third), '2 of its leaderless replicas are still being filled');
   t.is(
     reasonToKeep('n1', third),
-    'without it leaderless buckets would miss their quorum in shard 7 (n3: 2 of its leaderless copies are being filled)',
+    'without it leaderless buckets would miss their quorum in shard 7 (n3: 2 of its leaderless replicas are still being filled)',
   );
   t.is(reasonToKeep('n3', third), undefined, 'nobody needs it');
-  t.is(missingOf('n3', filling([0, 0, 1])), 'one of its leaderless copies is being filled');
+  t.is(missingOf('n3', filling([0, 0, 1])), 'one of its leaderless replicas is still being filled');
   t.is(reasonToKeep('n1', filling([0, 0, 0])), undefined);
 });
 
@@ -157,8 +157,19 @@ test('leaderless replicas are not checked without leaderless buckets, or on node
 test('a node is not back before the manager hears it and the map has it', (t) => {
   const nodes = ['n1', 'n2'].map((id) => aNodeView(id));
   const unheard = { view: aView([...nodes, aNodeView('n3', { liveness: 'suspect' })]) };
-  t.is(missingOf('n3', situation([{}, {}, {}], unheard)), 'to the manager it is suspect');
-  t.is(missingOf('n3', situation([{}, {}, {}], { view: aView(nodes) })), 'the map does not have it');
+  t.is(
+    missingOf('n3', situation([{}, {}, {}], unheard)),
+    'it responds, but the manager does not receive its heartbeats. If this persists, check its log and the network',
+  );
+  t.is(missingOf('n3', situation([{}, {}, {}], { view: aView(nodes) })), 'it is not a member of the cluster');
+});
+
+test('a node that responds while the manager has it as stopped is suspected of running twice', (t) => {
+  const view = aView([aNodeView('n1'), aNodeView('n2'), aNodeView('n3', { liveness: 'left' })]);
+  t.is(
+    missingOf('n3', situation([{}, {}, {}], { view })),
+    'it responds, but the manager has recorded it as stopped. If this persists, check for a second process with its name, and restart it',
+  );
 });
 
 test('a replica that is still being moved in does not block the other nodes', (t) => {

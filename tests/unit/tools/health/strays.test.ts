@@ -18,7 +18,7 @@ const linesOf = (...reports: (readonly StrayNode[])[]): readonly string[] =>
 
 test('withdrawn strays are one warning', (t) => {
   t.deepEqual(linesOf([n2], [], [n1, n2]), [
-    'warning: stray nodes n1 on db1, n2 of another cluster named main (id ab): withdrawn, answering no client',
+    'warning: stray nodes n1 on db1, n2 of another cluster named main (id ab): withdrawn, so it serves no clients',
   ]);
 });
 

@@ -89,7 +89,7 @@ test('a degraded cluster says what one more failure would do, and whether the no
   t.is(
     judge(five, '5').sentence,
     'Degraded: n5 is down. Reads and writes work; one more failure could stop 2 shards. ' +
-      'Other nodes replace n5 after 1 m of absence.',
+      'Other nodes replace n5 after 1 m of downtime.',
   );
   t.regex(judge(withCondition(five, 'n5', 'down'), '5').sentence, /Other nodes are replacing n5\.$/);
   t.regex(judge(withCondition(three, 'n2', 'down'), '2').sentence, /no spare node to replace n2\.$/);

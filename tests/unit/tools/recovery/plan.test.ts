@@ -114,12 +114,15 @@ test('a state without a log is no vote, and is chosen only if it is newer than e
   t.like(planOf({ n1: state, n2: {}, n3: {} }).shards[1], { outcome: 'majority', voters: ['n2', 'n3'] });
   const newer = planOf({ n1: { ...state, lastIndex: 11 }, n2: {}, n3: {} });
   t.like(nextMap(newer).shards[0], { forced: { nodeId: 'n1', isFromState: true }, adding: 2 });
-  t.regex(planAsText(newer, 0, String), /^shard 1 .*forced on n1 from the state of a replica that was waiting/m);
+  t.regex(planAsText(newer, 0, String), /^shard 1 .*recovered from the replica on n1 \(it was waiting for a rebuild/m);
 });
 
 test('the plan says that a drain ends', (t) => {
   const plan = planOf({ n1: {}, n4: {} });
   const nodes = map.nodes.map((node) => ({ ...node, condition: 'draining' as const }));
   const text = planAsText({ ...plan, survey: { ...plan.survey, map: { ...map, nodes } } }, 0, String);
-  t.deepEqual(text.match(/the drain of \w+ ends/g), ['the drain of n1 ends', 'the drain of n4 ends']);
+  t.deepEqual(text.match(/the drain of \w+ is cancelled/g), [
+    'the drain of n1 is cancelled',
+    'the drain of n4 is cancelled',
+  ]);
 });

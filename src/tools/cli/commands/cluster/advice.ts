@@ -10,7 +10,7 @@ import { loadPoller, targetOptions, targetsOf } from '../../parts/load-targets.j
 function verdictOf({ nodes, wantedNodes }: Advice): string {
   if (wantedNodes === nodes) return `keep ${counted(nodes, 'node')}`;
   const change = `${wantedNodes > nodes ? 'add' : 'remove'} ${counted(Math.abs(wantedNodes - nodes), 'node')}`;
-  return `${change}: ${nodes} are up, the load wants ${wantedNodes}`;
+  return `${change}: the cluster has ${nodes}, and needs ${wantedNodes}`;
 }
 
 function drawLoads({ nodes }: LoadView, colors: Colors): string {

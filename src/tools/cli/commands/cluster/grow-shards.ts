@@ -16,7 +16,10 @@ const ledShards = ({ shards }: ClusterMap): number => shards.filter(({ isSplitti
 function checkCount(map: ClusterMap, count: number): void {
   const { length } = map.shards;
   if (count < length)
-    throw new RingraftError('BAD_REQUEST', `the cluster has ${length} shards, and none is ever joined with another`);
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `cannot reduce the number of shards from ${length} to ${count}: shards cannot be merged`,
+    );
   if (count > length) checkSplitLevel(map);
 }
 
@@ -34,7 +37,8 @@ export const growShards: Command = {
       .example('$0 cluster grow-shards 64', 'with 16 shards, split each into four'),
   async run(context, args) {
     const count = parseCount(text(args, 'count'), 'the number of shards', 1);
-    if (count > maxShardCount) throw new RingraftError('BAD_REQUEST', `a cluster has at most ${maxShardCount} shards`);
+    if (count > maxShardCount)
+      throw new RingraftError('BAD_REQUEST', `the number of shards must be at most ${maxShardCount}, not ${count}`);
     const limit = optionalText(args, 'waitTimeout');
     const limitMs = limit === undefined ? undefined : parseDuration(limit);
     const { io, timeoutMs } = context;
@@ -50,19 +54,23 @@ export const growShards: Command = {
       if (map.shards.length >= count) return ledShards(map) === map.shards.length;
       const mirror = mirrorAgainstSplits(map);
       if (mirror !== undefined) {
-        const message = `bucket ${mirror.name} became a mirror meanwhile; the splits go on once it is promoted or removed`;
+        const message = `splitting is paused because bucket ${mirror.name} is now a mirror. It continues once you promote or remove that bucket`;
         throw new RingraftError('CONFLICT', message, { happened: 'unknown' });
       }
       if ((map.settings.minShards ?? 0) >= count) return false;
-      throw new RingraftError('CONFLICT', `minShards was set to ${map.settings.minShards} meanwhile`, {
-        happened: 'unknown',
-      });
+      throw new RingraftError(
+        'CONFLICT',
+        `another command set minShards to ${map.settings.minShards}, so splitting stops early. Run this command again to continue`,
+        {
+          happened: 'unknown',
+        },
+      );
     };
-    const unmet = () => `there are ${ledShards(map)} of ${count} shards; the splits go on`;
+    const unmet = () => `${ledShards(map)} of ${count} shards exist; splitting continues in the background`;
     const onSilence = (reason: string): void => gauge.show(ledShards(map), count, reason);
     const isDone = await waitUntil(context, { unmet, timeoutMs: limitMs, look, onSilence }).finally(() => gauge.stop());
     if (!isDone) {
-      io.err.write('the order stays in force: the splits go on; `kvctl cluster set minShards=0` ends them\n');
+      io.err.write('stopped waiting, but splitting continues. To stop it, run `kvctl cluster set minShards=0`\n');
       return exitCodes.interrupted;
     }
     const shards = map.shards.length;

@@ -11,7 +11,11 @@ export const history: Command = {
   builder: (parser) =>
     parser
       .option('limit', { type: 'string', default: '20', requiresArg: true, describe: 'Maximum number of changes' })
-      .option('before', { type: 'string', requiresArg: true, describe: 'Only changes before this epoch' })
+      .option('before', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Only changes before this epoch (version of the cluster map)',
+      })
       .example('$0 cluster history', 'show the last 20 changes')
       .example('$0 cluster history --before 40 --limit 100', 'show older changes')
       .example('$0 cluster history -o json', 'include the details of each change'),
@@ -31,7 +35,7 @@ export const history: Command = {
     const columns = [{ name: 'EPOCH', right: true }, { name: 'TIME' }, { name: 'KIND' }, { name: 'SUMMARY' }];
     await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));
     const oldest = changes[0]?.epoch ?? 0;
-    if (changes.length >= limit && oldest > 1) io.err.write(`there may be older ones: --before ${oldest}\n`);
+    if (changes.length >= limit && oldest > 1) io.err.write(`to list older changes, use --before ${oldest}\n`);
     return exitCodes.ok;
   },
 };

@@ -20,15 +20,21 @@ function lostOf(args: Arguments): readonly NodeId[] {
   const names = texts(args, 'lost').flatMap((list) => list.split(',').map((name) => name.trim()));
   const wrong = names.find((name) => !isNodeId(name));
   if (wrong !== undefined)
-    throw new RingraftError('BAD_REQUEST', `--lost takes node names, not ${JSON.stringify(wrong)}`);
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `--lost must be a comma-separated list of node names, not ${JSON.stringify(wrong)}`,
+    );
   return [...new Set(names as NodeId[])];
 }
 
 async function releaseLocks(context: Context, args: Arguments): Promise<number> {
   if (args.lost !== undefined || flag(args, 'empty'))
-    throw new RingraftError('BAD_REQUEST', '--release-locks is a step of its own, after the recovery');
+    throw new RingraftError(
+      'BAD_REQUEST',
+      '--release-locks cannot be combined with --lost or --empty. Run it separately, after the recovery',
+    );
   const epoch = await order(await context.connect(), { op: 'releaseLocks' }, context.timeoutMs);
-  await report(context, { epoch, locksHeld: false }, 'locks are granted');
+  await report(context, { epoch, locksHeld: false }, 'locks can be acquired again');
   return exitCodes.ok;
 }
 
@@ -36,7 +42,7 @@ function checkNeeded({ isNeeded, lost, survey }: RecoveryPlan, named: readonly N
   if (isNeeded) return;
   const [node] = lost;
   if (node !== undefined) {
-    const message = `every shard has a majority, so nothing has to be forced: add a node, and run \`kvctl node decommission ${node} --force --wait\``;
+    const message = `every shard has a majority, so no recovery is needed. To replace ${node}, add a node and run \`kvctl node decommission ${node} --force --wait\``;
     throw new RingraftError('CONFLICT', message);
   }
   if (named.length === 0 && survey.map.recovery === undefined)
@@ -44,7 +50,7 @@ function checkNeeded({ isNeeded, lost, survey }: RecoveryPlan, named: readonly N
 }
 
 function nextSteps(map: ClusterMap, duplicates: readonly Duplicates[], wallMs: number): readonly string[] {
-  const lines = [`the cluster serves again, in generation ${generationOf(map)}`];
+  const lines = [`the cluster is available again (forced recovery number ${generationOf(map)})`];
   for (const found of duplicates) {
     const what = 'problem' in found ? `not checked: ${found.problem}` : equalValuesWords(found);
     lines.push(`unique index ${found.index} of bucket ${found.bucket}: ${inOneLine(what)}`);
@@ -71,7 +77,7 @@ async function run(context: Context, args: Arguments): Promise<number> {
   let plan = await recovery.plan();
   checkNeeded(plan, lost);
   if (plan.isNeeded && !flag(args, 'yes')) {
-    const text = `${planAsText(plan, clock.wallMs(), keyText)}nothing was changed: give --yes to carry this plan out`;
+    const text = `${planAsText(plan, clock.wallMs(), keyText)}nothing was changed. To execute this plan, add --yes`;
     await report(context, { ...planAsJson(plan, keyText), recovered: false }, text);
     return exitCodes.ok;
   }
@@ -83,7 +89,9 @@ async function run(context: Context, args: Arguments): Promise<number> {
   if (context.local !== undefined) for (const node of plan.lost) recordRemoved(context.stateDirectory, node);
   const map = await recovery.untilServing(generation, servingTimeoutMs);
   if (map === undefined) {
-    io.err.write('the recovery is committed, and goes on by itself; the same command shows its result\n');
+    io.err.write(
+      'stopped waiting, but the recovery is committed and continues. Run the same command again to see its result\n',
+    );
     return exitCodes.interrupted;
   }
   // The client fetches the map again by itself if this fails.

@@ -57,6 +57,13 @@ const countsText = (names: readonly string[]): string =>
     .map(([name, count]) => `${count} ${name}`)
     .join(', ');
 
+/** Omits the condition `up`, which a stopped node has too until it is replaced. */
+function nodesText(nodes: readonly NodeView[]): string {
+  const states = nodes.map(({ liveness }) => (liveness === 'left' ? 'stopped' : liveness));
+  const conditions = nodes.map(({ condition }) => condition).filter((condition) => condition !== 'up');
+  return `${nodes.length}: ${countsText(states)}${conditions.length === 0 ? '' : `; ${countsText(conditions)}`}`;
+}
+
 function drawUnhealthy(nodes: readonly NodeView[], colors: Colors): string {
   if (nodes.length === 0) return '';
   const names = ['NODE', 'STATE', 'CONDITION', 'ZONE', 'REPLICAS', 'LEAVING', 'HEARD'];
@@ -80,14 +87,15 @@ function drawUnhealthy(nodes: readonly NodeView[], colors: Colors): string {
 function drawn({ cluster, view, shards, leaderless, problems, warnings }: Found, colors: Colors): string {
   const { epoch, manager, nodes, moves, settings, level } = view;
   const state = problems.length === 0 ? colors.green('healthy') : colors.red(counted(problems.length, 'problem'));
-  const led = leaderless.length === 0 ? 'all led' : `${formatCount(leaderless.length)} without a leader`;
+  const led = leaderless.length === 0 ? 'each with a leader' : `${formatCount(leaderless.length)} without a leader`;
   const lines = [
-    `cluster ${cluster}, epoch ${epoch}, managed by ${manager}: ${state}`,
-    `nodes     ${nodes.length}: ${countsText(nodes.map(({ condition }) => condition))}; ${countsText(nodes.map(({ liveness }) => liveness))}`,
+    `cluster ${cluster}, managed by ${manager}: ${state}`,
+    `nodes     ${nodesText(nodes)}`,
     `shards    ${formatCount(shards)}, ${led}`,
     `moves     ${movesSummary(view)}`,
     `settings  ${settingsLine(settings)}`,
     ...(level === undefined ? [] : [`level     ${levelText(level)}`]),
+    `epoch     ${epoch} (version of the cluster map)`,
   ];
   const unusual = nodes.filter((node) => node.condition !== 'up' || !isNodeHealthy(node));
   const parts = [

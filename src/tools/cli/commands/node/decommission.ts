@@ -46,14 +46,15 @@ async function untilRemoved(
       epoch ??= view.epoch;
       return true;
     }
-    if (node.condition === 'up') throw new RingraftError('CONFLICT', `${id} is up again: somebody recommissioned it`);
+    if (node.condition === 'up')
+      throw new RingraftError('CONFLICT', `the drain of ${id} was cancelled: another command recommissioned the node`);
     tell(view.problems);
     await meter.look(view, toGo(node) === 0);
     gauge.look(node, meter.note);
     if (toGo(node) === 0) epoch = await tryDecommission(client, request, context.timeoutMs);
     return epoch !== undefined;
   };
-  const unmet = () => `node ${id} holds replicas still; they go on being moved away, but it is not removed then`;
+  const unmet = () => `node ${id} still has replicas. The drain continues; run this command again to remove the node`;
   try {
     const isDone = await waitUntil(context, { unmet, timeoutMs, look, onSilence: gauge.silent });
     return isDone ? epoch : undefined;
@@ -82,23 +83,23 @@ export const decommission: Command = {
     let epoch = await tryDecommission(client, request, timeoutMs);
     if (epoch === undefined) await warnIfNeeded(context, client, node);
     if (epoch === undefined && wait === undefined) {
-      const next = `\`kvctl node decommission ${node} --wait\` stays and removes it then`;
-      throw new RingraftError('BUSY', `${node} still holds replicas and is being drained: ${next}`);
+      const next = `To wait and then remove it, run \`kvctl node decommission ${node} --wait\``;
+      throw new RingraftError('BUSY', `${node} still has replicas, and is now being drained. ${next}`);
     }
     const meter = new CopyMeter(context, client);
     epoch ??= await untilRemoved(context, client, request, wait?.timeoutMs, meter);
     if (epoch === undefined) {
-      const how = `\`kvctl node decommission ${node}\` removes it once it is drained, \`recommission\` ends it`;
-      io.err.write(`the order stays in force: ${node} goes on draining; ${how}\n`);
+      const how = `Run this command again to remove it, or \`kvctl node recommission ${node}\` to cancel`;
+      io.err.write(`stopped waiting, but ${node} is still being drained. ${how}\n`);
       return exitCodes.interrupted;
     }
     const runs = forgetLocally(context, node);
-    const next = runs ? `; \`kvctl node stop ${node}\` ends its process` : '';
+    const next = runs ? `. Stop its process with \`kvctl node stop ${node}\`` : '';
     meter.printTotals();
     await report(
       context,
       { node, epoch, removed: true, ...meter.result },
-      `${node} is out of the cluster (epoch ${epoch})${next}`,
+      `${node} was removed from the cluster${next}`,
     );
     return exitCodes.ok;
   },

@@ -25,13 +25,14 @@ async function untilDrained(
     const node = nodeIn(view, id);
     // A node that was removed meanwhile holds no replicas.
     if (node === undefined) return true;
-    if (node.condition === 'up') throw new RingraftError('CONFLICT', `${id} is up again: somebody recommissioned it`);
+    if (node.condition === 'up')
+      throw new RingraftError('CONFLICT', `the drain of ${id} was cancelled: another command recommissioned the node`);
     tell(view.problems);
     await meter.look(view, node.condition === 'drained');
     gauge.look(node, meter.note);
     return node.condition === 'drained';
   };
-  const unmet = () => `node ${id} holds replicas still; they go on being moved away`;
+  const unmet = () => `node ${id} still has replicas; the drain continues in the background`;
   try {
     return await waitUntil(context, { unmet, timeoutMs, look, onSilence: gauge.silent });
   } finally {
@@ -54,13 +55,13 @@ export const drain: Command = {
     const epoch = await order(client, { op: 'drain', node }, timeoutMs);
     await warnIfNeeded(context, client, node);
     if (wait === undefined) {
-      await report(context, { node, epoch }, `${node} is being drained (epoch ${epoch}); --wait stays until it is`);
+      await report(context, { node, epoch }, `${node} is being drained. To wait until it can be stopped, add --wait`);
       return exitCodes.ok;
     }
     const meter = new CopyMeter(context, client);
     if (!(await untilDrained(context, client, node, wait.timeoutMs, meter))) {
       io.err.write(
-        `the order stays in force: ${node} goes on draining; \`kvctl node recommission ${node}\` ends that\n`,
+        `stopped waiting, but ${node} is still being drained. To cancel, run \`kvctl node recommission ${node}\`\n`,
       );
       return exitCodes.interrupted;
     }

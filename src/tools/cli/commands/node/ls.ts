@@ -257,9 +257,20 @@ export const ls: Command = {
   builder: (parser) =>
     watchOption(parser)
       .option('wide', { type: 'boolean', describe: 'Show all columns' })
-      .example('$0 node ls', 'list all nodes; silent means connected but not responding')
+      .example('$0 node ls', 'list all nodes')
       .example('$0 node ls --watch', 'refresh every second, such as during a rolling restart')
-      .example('$0 node ls --watch -o json', 'print one line of JSON every second'),
+      .example('$0 node ls --watch -o json', 'print one line of JSON every second')
+      .epilog(
+        [
+          'Columns:',
+          '  STATE      alive, suspect, dead, or left (shut down). Without a manager: up, down, or silent',
+          '             (connected but not responding)',
+          '  CONDITION  up, draining, drained, or down (unreachable for longer than the setting downAfter)',
+          '  GROUPS     the replicas on the node, including that of the system shard',
+          '  HEARD      the time since the last contact',
+          '',
+        ].join('\n'),
+      ),
   async run(context, args) {
     const { io } = context;
     const client = await context.connect();

@@ -70,7 +70,7 @@ async function untilReady(
 ): Promise<Found | undefined> {
   const gauge = startGauge(context.io, 'waiting', '');
   let found: Found | undefined;
-  let obstacle = 'nobody has answered yet';
+  let obstacle = 'no node has responded yet';
   const meet = (met: string): void => {
     obstacle = met;
     gauge.show(0, undefined, met);
@@ -101,7 +101,7 @@ export const ready: Command = {
         .positional('nodes', {
           type: 'string',
           array: true,
-          describe: 'Nodes to check [default: all, and that every shard has all its replicas]',
+          describe: 'Nodes to check [default: all nodes, and the replicas of every shard]',
         }),
       'Wait until the nodes are ready',
     )

@@ -12,7 +12,7 @@ export const recommission: Command = {
     const node = nodeOf(args);
     const client = await context.connect();
     const epoch = await order(client, { op: 'recommission', node }, context.timeoutMs);
-    await report(context, { node, epoch, condition: 'up' }, `${node} is up (epoch ${epoch})`);
+    await report(context, { node, epoch, condition: 'up' }, `${node} is back in service`);
     return exitCodes.ok;
   },
 };

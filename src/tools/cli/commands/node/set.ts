@@ -33,13 +33,13 @@ export const set: Command = {
       })
       .example('$0 node set n2 --weight 2', 'give n2 twice as many replicas as the other nodes')
       .example('$0 node set n2 --weight 2 --zone b', 'change weight and zone together')
-      .example('$0 node set n2 --host m1 --region eu', 'n2 shares no shard with another node on m1'),
+      .example('$0 node set n2 --host m1 --region eu', 'declare that n2 runs on machine m1 in region eu'),
   async run(context, args) {
     const node = nodeOf(args);
     const [weight, zone] = [optionalText(args, 'weight'), optionalText(args, 'zone')];
     const [host, region] = [optionalText(args, 'host'), optionalText(args, 'region')];
     if ((weight ?? zone ?? host ?? region) === undefined) {
-      throw new RingraftError('BAD_REQUEST', 'say what should change: --weight 2, --zone b, --host m1 or --region eu');
+      throw new RingraftError('BAD_REQUEST', 'node set requires at least one of --weight, --zone, --host and --region');
     }
     const changes = {
       ...(weight === undefined ? {} : { weight: parseWeight(weight, '--weight') }),
@@ -50,7 +50,7 @@ export const set: Command = {
     const client = await context.connect();
     const epoch = await order(client, { op: 'setNode', node, ...changes }, context.timeoutMs);
     const told = Object.entries(changes).map(([name, value]) => (value === '' ? `no ${name}` : `${name} ${value}`));
-    await report(context, { node, epoch, ...changes }, `${node}: ${told.join(', ')} (epoch ${epoch})`);
+    await report(context, { node, epoch, ...changes }, `${node}: ${told.join(', ')}`);
     return exitCodes.ok;
   },
 };

@@ -45,10 +45,10 @@ function summary(plan: PlacementPlan, replicas: number): string {
   if (moved === 0) return `nothing would move${alsoDropped}`;
   const ideal =
     plan.idealMoves === 0
-      ? 'only bounds ask for it'
+      ? 'only to satisfy placement rules'
       : `ideal is ${share(plan.idealMoves)}, ratio ${(moved / plan.idealMoves).toFixed(2)}`;
   const part = `${moved} of ${replicas} replicas would move (${percent(plan.movedShare)}; ${ideal})`;
-  return `${part}${alsoDropped}; bytes unknown`;
+  return `${part}${alsoDropped}; data size not estimated`;
 }
 
 async function print(
@@ -125,7 +125,9 @@ function warnOfSpace(context: Context, { withheld, unplaced }: PlacementPlan): v
   for (const node of new Set(withheld.map(({ node }) => node)))
     context.warn(`${node} cannot take its share of replicas now: it lacks free space or does not respond`);
   if (unplaced.length > 0)
-    context.warn(`no node can take a new replica of ${counted(unplaced.length, 'shard')}. Free space or add a node`);
+    context.warn(
+      `no node can take a new replica of ${counted(unplaced.length, 'shard')}. Free disk space or add a node`,
+    );
 }
 
 export const plan: Command = {
@@ -150,7 +152,7 @@ export const plan: Command = {
         describe: 'Replication factor [default: the current one]',
       })
       .option('moves', { type: 'boolean', describe: 'List every replica that would move' })
-      .example('$0 ring plan --add n4:d', 'add a fourth node in a new zone')
+      .example('$0 ring plan --add n4:d', 'add a fourth node in a new zone; FAIR is the ideal number of replicas')
       .example('$0 ring plan --add n4:a:2 --add n5:b --remove n2 --moves', 'combine several changes and list each move')
       .example('$0 ring plan --add n4:a:host=m2:region=eu', 'add a node with its host and region')
       .example('$0 ring plan --offline -c five.json --remove n5', 'plan for a cluster that is not running'),
@@ -162,8 +164,8 @@ export const plan: Command = {
     const nodes = changedNodes(layout.nodes, changes);
     const replication = replicationAsked ?? layout.replication;
     if (nodes.length < replication) {
-      const message = `${replication} replicas need as many nodes, there would be ${nodes.length}`;
-      throw new RingraftError('BAD_REQUEST', `${message}; remove fewer, or give --replication`);
+      const message = `replication factor ${replication} requires at least ${counted(replication, 'node')}, but the plan leaves ${nodes.length}`;
+      throw new RingraftError('BAD_REQUEST', `${message}. Keep more nodes, or lower --replication`);
     }
     const space = layout.source === 'cluster' ? await readFreeSpace(context) : unlimitedSpace;
     const plan = planPlacement(layout.shards, nodes, replication, { space });

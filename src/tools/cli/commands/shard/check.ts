@@ -33,17 +33,18 @@ const isEqual = ({ difference, missing }: ShardComparison): boolean =>
   difference === undefined && missing === undefined;
 
 function summary(shards: readonly MapShard[], equal: number, isEach: boolean): string {
-  if (equal < shards.length) return `the replicas of ${equal} of ${shards.length} shards hold the same`;
-  if (shards.every(({ replicas }) => replicas.length === 1)) return 'there is one replica of each, and it reads well';
-  if (isEach) return 'the replicas of every shard hold the same';
+  if (equal < shards.length) return `the replicas of ${equal} of ${shards.length} shards match`;
+  if (shards.every(({ replicas }) => replicas.length === 1))
+    return 'each shard has only one replica, which was read without errors';
+  if (isEach) return 'the replicas of every shard match';
   const names = shards.map(({ id }) => String(id));
-  return `the replicas of ${names.length === 1 ? 'shard' : 'shards'} ${listed(names)} hold the same`;
+  return `the replicas of ${names.length === 1 ? 'shard' : 'shards'} ${listed(names)} match`;
 }
 
 const problemsOf =
   (kind: ComparisonKind) =>
   ({ shardId, difference, missing }: ShardComparison): readonly string[] => {
-    const what = kind === 'led' ? `shard ${shardId}` : `leaderless copies of shard ${shardId}`;
+    const what = kind === 'led' ? `shard ${shardId}` : `leaderless replicas of shard ${shardId}`;
     return [
       ...(difference === undefined ? [] : [`${what}: ${differenceText(difference, kind)}`]),
       ...(missing === undefined ? [] : [`${what}: ${listed(missing)} could not be compared`]),
@@ -89,14 +90,16 @@ export const check: Command = {
     const isEachAware = before.unaware.length === 0;
     if (copied.length > 0 && !isEachAware) {
       const nodes = listed(before.unaware);
-      context.io.err.write(`leaderless copies are not compared: ${nodes} cannot do that until updated\n`);
+      context.io.err.write(`leaderless replicas are not compared. To include them, upgrade ${nodes}\n`);
     }
     const idsOf = (some: readonly MapShard[]): readonly ShardId[] => some.map(({ id }) => id);
     const wanted = { led: idsOf(shards), leaderless: isEachAware ? idsOf(copied) : [] };
     const limitMs = limit === undefined ? undefined : parseDuration(limit);
     const found = await compareShards(context, client, map, wanted, before, limitMs);
     if (found === undefined) {
-      context.io.err.write('the nodes go on comparing; `kvctl bucket info` and `kvctl status` tell what they find\n');
+      context.io.err.write(
+        'stopped waiting, but the check continues. See `kvctl status` or `kvctl bucket info` for the results\n',
+      );
       return exitCodes.interrupted;
     }
     const unequal = new Set(

@@ -16,7 +16,7 @@ type Line = readonly [name: string, value: (replica: ShardStatus) => string | nu
 
 /** `votedFor` is 0 if the replica has not voted. */
 const voteText = (detail: ShardDetail): string =>
-  detail.votedFor === 0 ? 'nobody' : nodeNameOf(detail.votedFor, detail);
+  detail.votedFor === 0 ? 'none' : nodeNameOf(detail.votedFor, detail);
 
 const lines: readonly Line[] = [
   ['replica', ({ replicaId }) => replicaId],
@@ -97,7 +97,7 @@ function followersOf({ nodeId, replica }: SeenReplica, colors: Colors): string {
   const names = ['FOLLOWER', 'REPLICA', 'STATE', 'MATCH', 'NEXT', 'LACKS', 'ACTIVE'];
   const right = ['REPLICA', 'MATCH', 'NEXT', 'LACKS'];
   const columns = names.map((name) => ({ name, right: right.includes(name) }));
-  return `\n${nodeId}, which leads, sees\n${table(columns, rows, colors)}`;
+  return `\nfollowers of leader ${nodeId}:\n${table(columns, rows, colors)}`;
 }
 
 export const info: Command = {
@@ -109,7 +109,7 @@ export const info: Command = {
         type: 'string',
         describe: 'Shard id; 0 is the system shard, which stores the cluster map',
       })
-      .example('$0 shard info 7', 'show the replicas side by side, with warnings')
+      .example('$0 shard info 7', 'compare the replicas of shard 7, and show any warnings')
       .example('$0 shard info 7 -o json', 'print JSON'),
   async run(context, args) {
     const id = parseId(text(args, 'shard'), 'the shard');
@@ -138,8 +138,8 @@ export const info: Command = {
       const colors = colorsFor(io.out, io.env);
       const leading = seen.filter(({ replica }) => replica?.role === 'leader');
       const parts = [
-        `shard ${id}, arc ${arcText(shard)}${preferred === null ? '' : `, preferred leader ${preferred}`}\n`,
-        leaving.length === 0 ? '\n' : `a move is under way: leaving ${leaving.join(', ')}\n\n`,
+        `shard ${id} (${arcText(shard)})${preferred === null ? '' : `, preferred leader ${preferred}`}\n`,
+        leaving.length === 0 ? '\n' : `a replica is being moved off ${leaving.join(', ')}\n\n`,
         sideBySide(seen, colors),
         `\n${configurations(seen)}`,
         ...leading.map((each) => followersOf(each, colors)),

@@ -62,13 +62,13 @@ function rowOf(shard: MapShard, nodes: readonly SurveyedNode[]): Row {
 }
 
 const marks: Readonly<Record<string, { readonly mark: string; readonly meaning: string }>> = {
-  leader: { mark: '*', meaning: 'leads' },
+  leader: { mark: '*', meaning: 'leader' },
   learner: { mark: '+', meaning: 'learner, does not vote yet' },
-  damaged: { mark: '!', meaning: 'damaged, waits to be replaced' },
-  unknown: { mark: '?', meaning: 'its node does not answer, or has none' },
+  damaged: { mark: '!', meaning: 'damaged, waiting to be replaced' },
+  unknown: { mark: '?', meaning: 'node does not respond, or has no replica yet' },
 };
 
-const leavingMark = { mark: '-', meaning: 'is to go' };
+const leavingMark = { mark: '-', meaning: 'being moved away' };
 
 const markOf = ({ role }: Replica): { mark: string; meaning: string } | undefined => marks[role ?? 'unknown'];
 
@@ -117,7 +117,7 @@ export const ls: Command = {
   builder: (parser) =>
     parser
       .option('node', { type: 'string', requiresArg: true, describe: 'Only shards with a replica on this node' })
-      .example('$0 shard ls', 'list all shards')
+      .example('$0 shard ls', 'list all shards; ARC is the range of the ring that a shard owns')
       .example('$0 shard ls --node n2 -o json', 'list the shards of one node as JSON'),
   async run(context, args) {
     const { io, timeoutMs } = context;

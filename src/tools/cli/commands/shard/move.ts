@@ -18,9 +18,13 @@ type Move = { readonly shard: number; readonly from: string; readonly to: string
 function moveOf(args: Arguments, shard: number): Move {
   const [from, to] = [optionalText(args, 'from'), optionalText(args, 'to')];
   if (from === undefined || to === undefined) {
-    throw new RingraftError('BAD_REQUEST', 'say from where to where: --from n1 --to n4 (or --cancel)');
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'shard move requires --from and --to, such as --from n1 --to n4, or --cancel',
+    );
   }
-  if (from === to) throw new RingraftError('BAD_REQUEST', `--from and --to are both ${from}`);
+  if (from === to)
+    throw new RingraftError('BAD_REQUEST', `--from and --to must be different nodes, but both are ${from}`);
   return { shard, from: parseNodeId(from, '--from'), to: parseNodeId(to, '--to') };
 }
 
@@ -35,7 +39,7 @@ async function isInPlace(client: RingraftClient, { shard, from, to }: Move, time
   if (!placed.includes(to)) {
     throw new RingraftError(
       'CONFLICT',
-      `the map no longer has shard ${shard} on ${to}: the move was cancelled or changed`,
+      `the move of shard ${shard} to ${to} was cancelled or changed. See \`kvctl cluster history\` for the reason`,
     );
   }
   return !placed.includes(from) && entry?.leaving.length === 0;
@@ -66,7 +70,7 @@ async function untilMoved(context: Context, client: RingraftClient, move: Move, 
     const found = view.moves.find(({ shardId }) => shardId === shard);
     if (found === undefined) {
       const isDone = await isInPlace(client, move, context.timeoutMs);
-      if (!isDone) gauge.show(0, undefined, 'waits for its turn');
+      if (!isDone) gauge.show(0, undefined, 'queued behind other moves');
       return isDone;
     }
     const snapshot = await snapshotOf(view, found);
@@ -79,7 +83,7 @@ async function untilMoved(context: Context, client: RingraftClient, move: Move, 
     return false;
   };
   const onSilence = (reason: string): void => gauge.show(0, undefined, reason);
-  const unmet = () => `shard ${shard} is not on ${to} alone yet; the move goes on`;
+  const unmet = () => `shard ${shard} is still moving to ${to}; the move continues in the background`;
   try {
     return await waitUntil(context, { unmet, timeoutMs: limitMs, look, onSilence });
   } finally {
@@ -89,14 +93,14 @@ async function untilMoved(context: Context, client: RingraftClient, move: Move, 
 
 async function cancel(context: Context, args: Arguments, shard: number): Promise<number> {
   if (optionalText(args, 'from') !== undefined || optionalText(args, 'to') !== undefined) {
-    throw new RingraftError('BAD_REQUEST', '--cancel needs no --from and no --to');
+    throw new RingraftError('BAD_REQUEST', '--cancel cannot be combined with --from or --to');
   }
   if (context.isTyped('wait-timeout') || (flag(args, 'wait') && context.io.env.KVCTL_WAIT === undefined)) {
     context.warn('--cancel does not wait: --wait and --wait-timeout have no effect');
   }
   const client = await context.connect();
   const epoch = await order(client, { op: 'cancelMove', shard }, context.timeoutMs);
-  const line = `shard ${shard}: its move is cancelled (epoch ${epoch})\n`;
+  const line = `cancelled the move of shard ${shard}\n`;
   await write(context.io.out, context.args.output === 'json' ? json({ shard, epoch, cancelled: true }) : line);
   return exitCodes.ok;
 }
@@ -113,10 +117,7 @@ export const move: Command = {
         .option('cancel', { type: 'boolean', describe: 'Cancel the move in progress' }),
       'Wait until the move has finished',
     )
-      .example(
-        '$0 shard move 7 --from n1 --to n4 --wait',
-        'copy the replica, change the voters, then delete the old one',
-      )
+      .example('$0 shard move 7 --from n1 --to n4 --wait', 'move the replica of shard 7 from n1 to n4, and wait for it')
       .example('$0 shard move --cancel 7', 'the replica stays on its original node'),
   async run(context, args) {
     const shard = parseId(text(args, 'shard'), 'the shard');
@@ -128,11 +129,13 @@ export const move: Command = {
     const epoch = await order(client, { op: 'move', ...move }, timeoutMs, (warning) => context.warn(warning));
     const isDone = wait !== undefined && (await untilMoved(context, client, move, wait.timeoutMs));
     if (wait !== undefined && !isDone) {
-      io.err.write(`the order stays in force: the move goes on; \`kvctl shard move --cancel ${shard}\` ends it\n`);
+      io.err.write(
+        `stopped waiting, but the move continues. To cancel it, run \`kvctl shard move --cancel ${shard}\`\n`,
+      );
       return exitCodes.interrupted;
     }
     const path = `from ${move.from} to ${move.to}`;
-    const line = isDone ? `shard ${shard} has moved ${path}\n` : `shard ${shard} moves ${path} (epoch ${epoch})\n`;
+    const line = isDone ? `shard ${shard} has moved ${path}\n` : `shard ${shard} is moving ${path}\n`;
     await write(io.out, context.args.output === 'json' ? json({ ...move, epoch, done: isDone }) : line);
     return exitCodes.ok;
   },

@@ -32,7 +32,7 @@ export const rebuild: Command = {
     const deadlineMs = performance.now() + timeoutMs;
     const old = await replicaOn(client, node, shard, timeoutMs);
     await client.rebuildReplica(shard, node, timeoutMs);
-    io.err.write(`shard ${shard}: ${node} gives up its replica and begins a new one\n`);
+    io.err.write(`shard ${shard}: ${node} is discarding its replica and rebuilding it from the leader\n`);
     if (flag(args, 'wait')) await untilVoting(context, client, { shard, node, oldId: old?.replicaId, deadlineMs });
     return io.signal.aborted ? exitCodes.interrupted : exitCodes.ok;
   },
@@ -65,7 +65,7 @@ async function untilVoting(
     const leftMs = deadlineMs - performance.now();
     if (leftMs <= 0) {
       show.end();
-      const message = `the new replica of shard ${shard} on ${node} does not vote after ${timeoutMs} ms; it goes on by itself`;
+      const message = `timed out after ${timeoutMs} ms waiting for the new replica of shard ${shard} on ${node}. The rebuild continues; follow it with \`kvctl shard info ${shard}\``;
       throw new RingraftError('TIMEOUT', message, { happened: 'unknown' });
     }
     let replica: ShardStatus | undefined;
@@ -76,7 +76,7 @@ async function untilVoting(
       if (!hasCode(error, noResponseCodes)) throw error;
     }
     const isDone = replica !== undefined && replica.replicaId !== oldId && isVoting(replica);
-    show.line(isDone ? 'votes again' : phaseOf(replica), isDone ? '' : progressOf(replica));
+    show.line(isDone ? 'rebuilt and voting again' : phaseOf(replica), isDone ? '' : progressOf(replica));
     if (isDone || io.signal.aborted) {
       show.end();
       return;
@@ -89,7 +89,7 @@ const isVoting = ({ role, leaderNode }: ShardStatus): boolean =>
   (role === 'leader' || role === 'follower') && leaderNode !== null;
 
 const phaseOf = (replica: ShardStatus | undefined): string =>
-  replica?.role === 'learner' ? 'catches up with the leader' : 'waits for the leader to take it in';
+  replica?.role === 'learner' ? 'catching up with the leader' : 'waiting for the leader to add the new replica';
 
 const progressOf = (replica: ShardStatus | undefined): string =>
   replica?.role === 'learner' ? `, at entry ${formatCount(replica.appliedIndex)}` : '';

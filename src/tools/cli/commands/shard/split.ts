@@ -37,10 +37,10 @@ export const split: Command = {
       return half !== undefined && half.isSplitting !== true;
     };
     const unmet = () =>
-      `the new half of shard ${shard} has no leader yet; the split goes on once a majority of the shard is there`;
+      `the new half of shard ${shard} has no leader yet. The split continues once a majority of its replicas is up; see \`kvctl status\``;
     const isDone = await waitUntil(context, { unmet, timeoutMs, look, onSilence: () => {}, everyMs: 50 });
     if (!isDone || half === undefined) {
-      io.err.write('the order stays in force: the split goes on\n');
+      io.err.write('stopped waiting, but the split continues\n');
       return exitCodes.interrupted;
     }
     const line = `shard ${shard} is split: it keeps ${arcRange(whole.arcStart, at)}, shard ${half.id} has ${arcRange(at, half.arcEnd)}\n`;

@@ -10,7 +10,7 @@ import { type Arguments, type Command, optionalText, text } from '../../frame/co
 function targetOf(args: Arguments): string {
   const [to, node] = [optionalText(args, 'to'), optionalText(args, 'node')];
   if ((to === undefined) === (node === undefined)) {
-    throw new RingraftError('BAD_REQUEST', 'say once which node should lead: --to n2');
+    throw new RingraftError('BAD_REQUEST', 'transfer-leader requires exactly one target node, such as --to n2');
   }
   return (to ?? node) as string;
 }
@@ -62,13 +62,18 @@ export const transferLeader: Command = {
     if (context.args.output === 'json') {
       await write(io.out, json({ shard, leader: to, from, tookMs }));
     } else if (from === to) {
-      await write(io.out, `shard ${shard}: ${to} leads it already\n`);
+      await write(io.out, `shard ${shard}: ${to} is already the leader\n`);
     } else {
-      await write(io.out, `shard ${shard}: ${to} leads, after ${tookMs} ms${from === null ? '' : ` (was ${from})`}\n`);
+      await write(
+        io.out,
+        `shard ${shard}: ${to} became the leader in ${tookMs} ms${from === null ? '' : ` (was ${from})`}\n`,
+      );
     }
     const preferred = found.replicas[0]?.nodeId;
     if (preferred !== undefined && preferred !== to) {
-      io.err.write(`${preferred} is preferred for shard ${shard} and takes over again when it is well\n`);
+      io.err.write(
+        `this is temporary: ${preferred} is the preferred leader of shard ${shard}, and takes over again when it is healthy\n`,
+      );
     }
     return exitCodes.ok;
   },

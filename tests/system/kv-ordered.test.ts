@@ -182,7 +182,7 @@ t.test('the headers for markers are honoured or refused by name', async (t) => {
   for (const [subject, given, message] of [
     ['del.default', drop, /and default is not ordered/],
     ['del.same', { 'Ringraft-Drop-Below': '99' }, /Drop-Below must be a revision, and requires del with/],
-    ['del.same', { ...drop, 'Ringraft-Drop-Below': 'all' }, /Drop-Below is a revision/],
+    ['del.same', { ...drop, 'Ringraft-Drop-Below': 'all' }, /Drop-Below must be a revision/],
     [
       'del.same',
       { ...drop, 'Kv-Expected-Revision': '1' },

@@ -151,6 +151,7 @@ export const allowed = {
   ],
   'node/cluster': [
     'base',
+    'base/text',
     'client/core',
     'node/multiraft',
     'protocol/indexes',

@@ -15,7 +15,7 @@ export class IdRanges<Id extends number> implements Iterable<Id> {
     let size = 0;
     let last = Number.NEGATIVE_INFINITY;
     for (const range of ranges) {
-      assert(range[0] > last + 1 && range[1] >= range[0], 'ranges are in order, and apart');
+      assert(range[0] > last + 1 && range[1] >= range[0], 'ranges must be sorted and must not touch');
       last = range[1];
       size += range[1] - range[0] + 1;
     }

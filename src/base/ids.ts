@@ -26,12 +26,12 @@ export function isNodeId(text: string): text is NodeId {
 }
 
 export const nodeId = (text: string): NodeId => {
-  if (!isNodeId(text)) throw new RangeError(`not a node id: ${JSON.stringify(text)}`);
+  if (!isNodeId(text)) throw new RangeError(`invalid node id: ${JSON.stringify(text)}`);
   return text;
 };
 
 const integerId = (value: number, max: number, what: string): number => {
-  if (!Number.isInteger(value) || value < 0 || value > max) throw new RangeError(`not a ${what}: ${value}`);
+  if (!Number.isInteger(value) || value < 0 || value > max) throw new RangeError(`invalid ${what}: ${value}`);
   return value;
 };
 

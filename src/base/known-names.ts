@@ -58,7 +58,7 @@ const shown = (name: string): string =>
 /** Returns `unknown option ttl; did you mean ttlMs (milliseconds)?`, or lists the known names if none is close. */
 export function unknownName(kind: string, name: string, known: readonly string[]): string {
   const guess = meant(name, known);
-  const hint = guess === undefined ? `known here: ${known.join(', ')}` : `did you mean ${guess}${unitOf(guess)}?`;
+  const hint = guess === undefined ? `expected one of: ${known.join(', ')}` : `did you mean ${guess}${unitOf(guess)}?`;
   return `unknown ${kind} ${shown(name)}; ${hint}`;
 }
 

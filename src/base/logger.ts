@@ -7,3 +7,8 @@ export type Logger = {
   readonly warn: LogMethod;
   readonly error: LogMethod;
 };
+
+const maxExpectedWaitMs = 30_000;
+
+/** The level at which to log a wait for other nodes. Nodes start in any order, so only a long wait is a warning. */
+export const waitLogLevel = (waitedMs: number): 'info' | 'warn' => (waitedMs < maxExpectedWaitMs ? 'info' : 'warn');

@@ -92,7 +92,7 @@ const unused: OptionKind = { ...anything, isUnused: true };
 export const optionKinds = {
   flag: optionKind<boolean>('true or false', (value) => typeof value === 'boolean'),
   number,
-  positiveCount: optionKind<number>('a number from 1', (value) => typeof value === 'number' && value >= 1),
+  positiveCount: optionKind<number>('a number of at least 1', (value) => typeof value === 'number' && value >= 1),
   text,
   secret,
   milliseconds: optionKind<number>('a number of milliseconds', number.accepts),
@@ -146,7 +146,7 @@ export const orNull = <Value>(kind: OptionKind<Value>): OptionKind<Value> => ({
  */
 export function wrongOption(options: unknown, known: KnownOptions): RingraftError | undefined {
   if (!isRecord(options)) {
-    return new RingraftError('BAD_REQUEST', `${known.noun}s are an object, not ${described(options)}`);
+    return new RingraftError('BAD_REQUEST', `${known.noun}s must be an object, not ${described(options)}`);
   }
   const { kinds } = known;
   for (const name in options) {
@@ -195,13 +195,16 @@ export function refuseOptions(method: string, surplus: readonly unknown[], ignor
     const known = knownOptions(ignoredBy(method.replace(/,$/, ''), ignored));
     const name = wrongOption(flattened(argument), known)?.fields.option;
     if (name === undefined) continue;
-    throw new RingraftError('BAD_REQUEST', `${method} takes no option ${name}`, { fields: { option: name } });
+    throw new RingraftError('BAD_REQUEST', `${method} does not accept the option ${name}`, {
+      fields: { option: name },
+    });
   }
 }
 
 /** Throws BAD_REQUEST, naming the argument, unless its value is of this kind. */
 export function checkArgument(name: string, value: unknown, kind: OptionKind): void {
-  if (!kind.accepts(value)) throw new RingraftError('BAD_REQUEST', `${name} is ${kind.is}, not ${described(value)}`);
+  if (!kind.accepts(value))
+    throw new RingraftError('BAD_REQUEST', `${name} must be ${kind.is}, not ${described(value)}`);
 }
 
 const isPlain = (value: object): boolean => Object.getPrototypeOf(value) === Object.prototype;
@@ -238,7 +241,7 @@ function mistakeIn(name: string, value: unknown, known: KnownOptions): string {
   if (kind === undefined) return unknownName(known.noun, name, usedNames(known));
   if (kind.refusal !== undefined) return `${name} ${kind.refusal}`;
   if (kind.words !== undefined && typeof value === 'string') return unknownName(name, value, kind.words);
-  return `${name} is ${kind.is}, not ${kind.isSecret === true ? typeof value : described(value)}`;
+  return `${name} must be ${kind.is}, not ${kind.isSecret === true ? typeof value : described(value)}`;
 }
 
 const longestShownText = 40;

@@ -10,7 +10,7 @@ import { assert } from './assert.js';
 export function packageRoot(): string {
   let directory = dirname(fileURLToPath(import.meta.url));
   while (!existsSync(join(directory, 'package.json'))) {
-    assert(dirname(directory) !== directory, 'this program lies in no package');
+    assert(dirname(directory) !== directory, 'no package.json found above this program');
     directory = dirname(directory);
   }
   return directory;

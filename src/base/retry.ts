@@ -3,8 +3,8 @@
  * order.
  */
 import { type Clock, pause } from './clock.js';
-import { isRingraftError, messageOf } from './errors.js';
-import type { Logger } from './logger.js';
+import { isRingraftError, messageOf, type RingraftError } from './errors.js';
+import { type Logger, waitLogLevel } from './logger.js';
 
 const defaultPauseMs = 100;
 
@@ -15,19 +15,25 @@ export type RetryOptions = {
   readonly what: string;
   /** Whether an error is permanent, so that retrying is useless. */
   readonly isFinal: (error: unknown) => boolean;
+  /** Whether an error is part of a normal start, and so is a warning only if it lasts. By default none is. */
+  readonly isExpected?: (error: RingraftError) => boolean;
   readonly stopping: AbortSignal;
   readonly pauseMs?: number;
 };
 
-/** Logs why it is waiting whenever the reason changes. Resolves with undefined as soon as `stopping` is aborted. */
+/**
+ * Logs why it is waiting whenever the reason or its level changes. Resolves with undefined as soon as `stopping` is
+ * aborted.
+ */
 export async function retryUntilAvailable<T>(
   ask: () => Promise<T>,
-  { clock, logger, what, isFinal, stopping, pauseMs = defaultPauseMs }: RetryOptions,
+  { clock, logger, what, isFinal, isExpected, stopping, pauseMs = defaultPauseMs }: RetryOptions,
 ): Promise<T | undefined> {
   const stopped = new Promise<undefined>((resolve) => {
     if (stopping.aborted) resolve(undefined);
     stopping.addEventListener('abort', () => resolve(undefined), { once: true });
   });
+  const startedMs = clock.nowMs();
   let told = '';
   while (!stopping.aborted) {
     try {
@@ -35,8 +41,9 @@ export async function retryUntilAvailable<T>(
     } catch (error) {
       if (!isRingraftError(error) || isFinal(error)) throw error;
       const reason = messageOf(error);
-      if (reason !== told) logger.warn({ code: error.code }, `waiting for ${what}: ${reason}`);
-      told = reason;
+      const level = isExpected?.(error) ? waitLogLevel(clock.nowMs() - startedMs) : 'warn';
+      if (`${level} ${reason}` !== told) logger[level]({ code: error.code }, `waiting for ${what}: ${reason}`);
+      told = `${level} ${reason}`;
       await Promise.race([pause(clock, pauseMs), stopped]);
     }
   }

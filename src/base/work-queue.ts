@@ -215,11 +215,16 @@ export class WorkQueue {
 
   private refuse(job: QueuedJob): void {
     this.refused++;
-    job.refuse(new RingraftError('BUSY', `too many ${this.name} are waiting on this node`));
+    job.refuse(new RingraftError('BUSY', `too many ${this.name} are waiting on this node. Retry later`));
   }
 
   private drop(job: QueuedJob): void {
     this.dropped++;
-    job.refuse(new RingraftError('TIMEOUT', `the deadline passed while other ${this.name} ran on this node`));
+    job.refuse(
+      new RingraftError(
+        'TIMEOUT',
+        `timed out while waiting for other ${this.name} on this node. Retry, or raise the timeout`,
+      ),
+    );
   }
 }

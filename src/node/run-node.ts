@@ -2,13 +2,14 @@
  * Runs one node in the calling process: claims the data directory, builds the adapters, and restarts the node when it
  * asks for that. No other file of the node builds adapters. It never ends the process, so a process can run many nodes.
  */
+
 import { join } from 'node:path';
 import { type Clock, isDiskFullError, isRingraftError, type Logger, messageOf, systemClock } from '../base/index.js';
 import type { ClusterConfig } from '../protocol/config/index.js';
 import { openHttpEndpoint, type Pages } from '../protocol/metrics/index.js';
 import { initHash } from '../protocol/ring/index.js';
 import { connectWire, lanes } from '../protocol/transport/index.js';
-import { chooseEngine, isEngineDamage, openEngine } from '../storage/engine/index.js';
+import { accessAdvice, chooseEngine, isEngineDamage, openEngine } from '../storage/engine/index.js';
 import { nodeDisk, openWal } from '../storage/wal/index.js';
 import {
   type ClaimedDirectory,
@@ -112,10 +113,16 @@ export async function servePages({ http }: DaemonFlags, pages: Pages, logger: Lo
   return endpoint;
 }
 
+/** Node.js reports a file of another owner without saying what to do. */
+function withAccessAdvice(error: unknown): string {
+  const { code, path } = (error ?? {}) as NodeJS.ErrnoException;
+  return code === 'EACCES' && path !== undefined ? `${messageOf(error)}. ${accessAdvice}` : messageOf(error);
+}
+
 /** Logs an error of starting or stopping, and returns kvd's exit code for it. */
 export function logFailure(error: unknown, logger: Logger, { aborted }: AbortSignal): number {
   if (aborted) logger.error({ error: messageOf(error) }, 'did not stop cleanly');
-  else logger.error({ code: isRingraftError(error) ? error.code : undefined }, messageOf(error));
+  else logger.error({ code: isRingraftError(error) ? error.code : undefined }, withAccessAdvice(error));
   return aborted ? exitCodes.error : exitCodeOf(error);
 }
 
@@ -185,7 +192,7 @@ function noteDamage(place: StateDirectory, reason: string, logger: Logger): bool
     place.ask(reason);
     return true;
   } catch (error) {
-    logger.error({ reason, error: messageOf(error) }, 'could not record that the state must be renewed');
+    logger.error({ reason, error: messageOf(error) }, 'could not mark the damaged state for a rebuild: check the disk');
     return false;
   }
 }
@@ -210,7 +217,7 @@ async function openFiles(
   let state: OpenState | undefined;
   try {
     const { type, lack } = await chooseEngine(config.engine.type, [place.path, place.lock]);
-    if (lack !== undefined) logger.warn({ lack }, 'cannot load RocksDB: storing the state in LevelDB');
+    if (lack !== undefined) logger.warn({ lack }, 'cannot load RocksDB: storing the state in LevelDB instead');
     const parts = {
       clock,
       logger,
@@ -248,7 +255,7 @@ async function start(
   stopping.addEventListener('abort', stopWaiting, { once: true });
   void diskSpace.start();
   const renewState = (reason: string): void => {
-    logger.warn({ reason }, 'the state is damaged: restarting briefly to renew it');
+    logger.warn({ reason }, 'the state is damaged: restarting briefly to rebuild it');
     if (noteDamage(place, reason, logger)) beginAnew();
   };
   let hasFailed = false;

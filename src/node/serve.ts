@@ -200,7 +200,7 @@ async function openStorage(
     else
       logger.error(
         { error: error instanceof Error ? (error.stack ?? error.message) : String(error) },
-        'stopping: fatal',
+        'stopping after a fatal error',
       );
     onFailure(error);
   };
@@ -228,7 +228,10 @@ async function openStorage(
       await store.close();
     } catch (error) {
       if (!isDiskFullError(error)) throw error;
-      logger.warn({}, 'the disk is full: writes that the engine could not store remain in the log');
+      logger.warn(
+        {},
+        'the disk is full: writes that the engine could not store remain in the log, and are applied at the next start. Free disk space',
+      );
     }
   });
   return { files, store, objects, notebook, onFatal };
@@ -252,7 +255,7 @@ async function connectToNats({ config, connectBus, clock, logger, stopping }: Co
 
 function checkMaxPayload(bus: Bus): void {
   if (bus.maxPayloadBytes >= minPayloadBytes) return;
-  const what = `NATS takes messages of ${bus.maxPayloadBytes} bytes (its max_payload), a node needs ${minPayloadBytes}`;
+  const what = `the max_payload of NATS is ${bus.maxPayloadBytes} bytes, but a node requires ${minPayloadBytes}: raise it in the configuration of nats-server`;
   throw new RingraftError('CONFIG', what);
 }
 
@@ -364,8 +367,14 @@ function connectLeaf({ config, nodeId, bus, logger, onConnection }: Connected): 
   const { cluster, nats, jetstreamLeafServers: servers } = config;
   if (servers === undefined) return undefined;
   const [works, fails] = servesJetStream(config)
-    ? ['JetStream consumers are served', 'JetStream consumers cannot be served']
-    : ['the leaf link works', 'the leaf link does not work, so this node cannot be a standby'];
+    ? [
+        'JetStream consumers are served',
+        'JetStream consumers cannot be served: the leaf link does not work. Check jetstreamLeafServers',
+      ]
+    : [
+        'the leaf link works',
+        'the leaf link does not work, so this node cannot be a standby, and plain requests may be slower. Check jetstreamLeafServers',
+      ];
   const leaf = new LeafLink({ ...nats, servers, name: `ringraft ${cluster} ${nodeId}` }, bus, (problem) => {
     if (problem === undefined) logger.info({}, works);
     else logger.warn({ problem }, fails);

@@ -113,6 +113,7 @@ function connectOwnClient(
     ...{ clock, logger, stopping },
     what: 'the cluster',
     isFinal: (error) => isRingraftError(error, 'CLOSED'),
+    isExpected: ({ code }) => code !== 'DENIED',
   });
 }
 

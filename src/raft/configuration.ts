@@ -53,11 +53,11 @@ function writeConfiguration(configuration: Configuration): Buffer {
 export function decodeConfiguration(bytes: Buffer): Configuration {
   const version = bytes[0] ?? 0;
   if (version < versionWithoutNodes || version > versionWithEpoch) {
-    throw new RingraftError('CORRUPT', `unknown configuration format ${version}`);
+    throw new RingraftError('CORRUPT', `unknown Raft configuration format ${version}`);
   }
   let at = 1;
   const need = (count: number): void => {
-    if (at + count > bytes.length) throw new RingraftError('CORRUPT', 'a configuration is cut short');
+    if (at + count > bytes.length) throw new RingraftError('CORRUPT', 'a Raft configuration is truncated');
   };
   const count = (): number => {
     need(2);
@@ -88,7 +88,7 @@ export function decodeConfiguration(bytes: Buffer): Configuration {
     epoch = bytes.readUIntBE(at, epochBytes);
     at += epochBytes;
   }
-  if (at !== bytes.length) throw new RingraftError('CORRUPT', 'a configuration has bytes left over');
+  if (at !== bytes.length) throw new RingraftError('CORRUPT', 'a Raft configuration has trailing bytes');
   return { ...configuration, ...(named === 0 ? {} : { nodes }), ...(epoch === 0 ? {} : { epoch }) };
 }
 

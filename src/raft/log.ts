@@ -63,7 +63,7 @@ export class RaftLog {
     this.handedToApply = initial.appliedIndex;
     this.persisted = this.lastIndex;
     this.handedOut = this.lastIndex;
-    assert(this.applied >= this.snapshot.index, 'the state is at least the snapshot');
+    assert(this.applied >= this.snapshot.index, 'the applied index must not be below the snapshot index');
     assert(this.applied <= this.committed, 'only committed entries are applied');
     assert(this.committed <= this.lastIndex, 'a committed entry is in the log');
   }
@@ -119,7 +119,7 @@ export class RaftLog {
   /** The metadata of a snapshot at an applied index. */
   snapshotAt(index: number): SnapshotMetadata {
     const term = this.term(index);
-    assert(term !== undefined && index <= this.applied, 'a snapshot is of an applied index that is still known');
+    assert(term !== undefined && index <= this.applied, 'a snapshot must be at an applied index whose term is known');
     return { index, term, configuration: this.configurationAt(index) };
   }
 
@@ -191,7 +191,7 @@ export class RaftLog {
 
   /** Replaces the whole log with a snapshot. */
   restore(snapshot: SnapshotMetadata): void {
-    assert(snapshot.index > this.committed, 'a snapshot never takes back a commit');
+    assert(snapshot.index > this.committed, 'a snapshot must be ahead of the commit index');
     this.persisted = Math.min(this.persisted, this.committed);
     for (const write of this.writes) write.intactTo = 0;
     this.snapshot = snapshot;
@@ -263,7 +263,7 @@ export class RaftLog {
   }
 
   appliedTo(index: number): void {
-    assert(index <= this.handedToApply, 'only what was handed out to be applied is applied');
+    assert(index <= this.handedToApply, 'only entries that were handed out can be applied');
     this.applied = Math.max(this.applied, index);
   }
 
@@ -285,7 +285,7 @@ export class RaftLog {
    * for entries that are unlikely to be needed.
    */
   pack(index: number): void {
-    assert(index <= this.applied && index <= this.persisted, 'only what is applied and durable is packed');
+    assert(index <= this.applied && index <= this.persisted, 'only applied and durable entries can be packed');
     const count = index - this.packedTo;
     for (let at = 0; at < count; at++) this.packed.push(this.entries[at] as Entry);
     if (count > 0) this.entries = this.entries.slice(count);
@@ -294,7 +294,7 @@ export class RaftLog {
   /** Discards the entries up to `index`. */
   compact(index: number): void {
     if (index <= this.snapshot.index) return;
-    assert(index <= this.applied && index <= this.persisted, 'only what is applied and durable is forgotten');
+    assert(index <= this.applied && index <= this.persisted, 'only applied and durable entries can be discarded');
     const snapshot = this.snapshotAt(index);
     this.heldBytes -= this.dataBytes(this.firstIndex, index);
     const packed = Math.min(index - this.snapshot.index, this.packed.count);

@@ -46,7 +46,7 @@ export class PackedEntries {
   }
 
   private placeOf(at: number): number {
-    assert(at >= 0 && at < this.entryCount, 'only what is packed is looked at');
+    assert(at >= 0 && at < this.entryCount, 'the index must be within the packed entries');
     return this.places[this.slotOf(at)] as number;
   }
 
@@ -123,7 +123,7 @@ export class PackedEntries {
 
   /** Discards the `count` oldest entries. */
   dropFirst(count: number): void {
-    assert(count <= this.entryCount, 'only what is packed is forgotten');
+    assert(count <= this.entryCount, 'cannot discard more entries than are packed');
     for (let at = 0; at < count; at++) this.recordBytes -= headBytes + this.dataBytesOf(at);
     this.first = this.slotOf(count);
     this.entryCount -= count;

@@ -59,7 +59,7 @@ export class RaftReplica implements ReplicaView {
   ) {
     assert(
       options.leaseMs < options.voteHoldMs && options.voteHoldMs <= options.electionTimeoutMs,
-      'a lease ends before the votes it rests on are free, and those before an election is due',
+      'the lease must end before the vote hold, and the vote hold before the election timeout',
     );
     this.id = options.replicaId;
     this.clock = new SteadyClock(nowMs);

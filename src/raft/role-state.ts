@@ -31,7 +31,7 @@ export class RoleState {
 
   /** `leader` is the leader of that term, or `noReplica` if it is unknown. */
   follow(term: number, leader: ReplicaId): void {
-    assert(term >= this.currentTerm, 'the term never falls');
+    assert(term >= this.currentTerm, 'the term must not decrease');
     if (term > this.currentTerm) this.enterTerm(term, noReplica);
     this.role = 'follower';
     this.leader = leader;
@@ -55,7 +55,7 @@ export class RoleState {
   }
 
   voteFor(candidate: ReplicaId): void {
-    assert(this.votedFor === noReplica || this.votedFor === candidate, 'one vote a term');
+    assert(this.votedFor === noReplica || this.votedFor === candidate, 'a replica must vote at most once per term');
     this.votedFor = candidate;
   }
 

@@ -177,7 +177,7 @@ t.test('a bootstrap node whose data directory is gone comes back empty and is re
   const args = ['--config', cluster.configPath, '--node', 'n3', '--log-format', 'json'];
   const reshaped = await runProgram(kvdPath, [...args, '--set', 'shards=5']);
   t.equal(reshaped.code, 2, 'the cluster that is there has other shards');
-  t.match(reshaped.stdout.toString(), /shards: founded with 4, the configuration says 5/);
+  t.match(reshaped.stdout.toString(), /shards is 5, but was 4 at bootstrap/);
 
   cluster.startNode('n3');
   const filled = await until('n3 is filled', async () => {
@@ -217,12 +217,15 @@ t.test('invalid flags of --join are usage errors, each with its reason', async (
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const refused: readonly (readonly [readonly string[], RegExp])[] = [
-    [['--join', '--node', 'n4'], /--join needs --cluster/],
-    [['--join', '--node', 'n4', '--cluster', 'test', '--weight', 'much'], /--weight is a number above 0, not much/],
-    [['--join', '--node', 'n4', '--cluster', 'test', '--weight', '0'], /--weight is a number above 0, not 0/],
-    [['--join', '--node', 'n4', '--cluster', 'test', '--zone', 'A b'], /zone: lower-case letters/],
-    [['--join', '--node', 'N 4', '--cluster', 'test'], /id: lower-case letters/],
-    [['--join', '--cluster', 'test'], /--node is missing/],
+    [['--join', '--node', 'n4'], /--join requires --cluster/],
+    [
+      ['--join', '--node', 'n4', '--cluster', 'test', '--weight', 'much'],
+      /--weight must be a number above 0, not much/,
+    ],
+    [['--join', '--node', 'n4', '--cluster', 'test', '--weight', '0'], /--weight must be a number above 0, not 0/],
+    [['--join', '--node', 'n4', '--cluster', 'test', '--zone', 'A b'], /zone: must be up to 63 lower-case letters/],
+    [['--join', '--node', 'N 4', '--cluster', 'test'], /id: must be up to 63 lower-case letters/],
+    [['--join', '--cluster', 'test'], /--node is required/],
     [['--node', 'n4', '--cluster', 'test'], /--cluster.* --join/],
     [['--node', 'n4', '--zone', 'z'], /--zone.* --join/],
   ];

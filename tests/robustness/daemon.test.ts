@@ -47,7 +47,7 @@ t.test('a data directory in use, or of another node, is refused, and so is a nam
   await cluster.signal('n1', 'SIGTERM');
   const reshaped = await runProgram(kvdPath, [...args, '--node', 'n1', '--set', 'shards=5']);
   t.equal(reshaped.code, 2, 'data that were placed otherwise');
-  t.match(reshaped.stdout.toString() + reshaped.stderr, /shards: founded with 2, the configuration says 5/);
+  t.match(reshaped.stdout.toString() + reshaped.stderr, /shards is 5, but was 2 at bootstrap/);
   t.match(JSON.parse(readFileSync(join(data, 'identity.json'), 'utf8')), { nodeId: 'n1' });
 });
 

@@ -182,7 +182,7 @@ t.test('a node without a configured reserve frees deleted keys after its engine 
     // Enough for the node to take writes, however much of its log it has trimmed meanwhile.
     for (const disk of disks) leaveFree(disk, 12 * mebibyte);
     await Promise.allSettled(Array.from({ length: 128 }, putText));
-    return cluster.logOf('n1').includes('the engine found the disk full');
+    return cluster.logOf('n1').includes('the storage engine found the disk full');
   });
   await small.fill();
   await small.remove('default', removed);

@@ -171,7 +171,7 @@ export class ClusterChecks {
     const moves = movesInFlight(map);
     this.mostMoves = Math.max(this.mostMoves, moves);
     for (const { id, epoch } of allShards(map)) if (epoch === map.epoch) this.changedMs.set(id, this.nowMs());
-    if (kind !== 'moveBegan' || summary.endsWith('by order')) return;
+    if (kind !== 'moveBegan' || summary.endsWith('on request')) return;
     const was = new Set(allShards(before).flatMap((shard) => (isMoving(shard) ? [shard.id] : [])));
     // The map does not show which moves are stuck, but a recent one cannot be. A manager's clock may run fast.
     const isRecent = ({ id }: MapShard): boolean =>

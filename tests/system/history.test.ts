@@ -25,7 +25,7 @@ t.test('history is a setting of each bucket', async (t) => {
     bucket: { history: 2 },
   });
   const leaderless = ['bucket', 'create', 'likes', '--mode', 'leaderless', '--history', '2'];
-  t.match(await cluster.kvctl(leaderless), { code: 2, stderr: /a leaderless bucket takes no history/ });
+  t.match(await cluster.kvctl(leaderless), { code: 2, stderr: /a leaderless bucket cannot keep a history/ });
   t.match(await cluster.kvctl(['bucket', 'config', 'notes', '--history', '65']), { code: 2, stderr: /1 to 64/ });
 });
 

@@ -107,7 +107,7 @@ t.test('instances that start at once all get their buckets, and a difference is 
   await t.rejects(administrator.ensureBucket('drafts', { indexes: [...more, { name: 'no name', on: '$.a' }] }), {
     code: 'BAD_REQUEST',
     happened: 'unknown',
-    message: /^created bucket drafts, index visits; then: an index is named/,
+    message: /^created bucket drafts, index visits; then: invalid index name/,
   });
   await t.rejects(limited.ensureBucket('sessions'), { code: 'DENIED', message: /the right to read the whole bucket/ });
   await t.rejects(administrator.admin.createBucket('sessions', settings), { code: 'CONFLICT' });

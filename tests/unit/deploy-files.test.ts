@@ -69,7 +69,7 @@ test('the unit starts kvd with valid flags, for a bootstrapping and a joining no
 });
 
 test('the unit does not restart kvd after a permanent failure', (t) => {
-  t.regex(daemonUsage, /2 usage or configuration, 3 the data directory is taken/);
+  t.regex(daemonUsage, /2 invalid usage or configuration, 3 data directory or node name in use/);
   t.is(settingOf('RestartPreventExitStatus'), '2 3');
 });
 

@@ -26,7 +26,7 @@ export async function orderedBucketChecks(t: Test, cluster: TestCluster, release
   return {
     withReleasedManager: () => refuses('with a released manager', /createBucket takes no field "ordered"/),
     withOneReleasedNode: () =>
-      refuses('with one released node left', /ordered buckets need feature level 15, and the cluster has 14/),
+      refuses('with one released node left', /ordered buckets require feature level 15, but the cluster is at 14/),
     async afterUpgrade(): Promise<void> {
       await create();
       await present.store.admin.createIndex(name, 'number', '$');

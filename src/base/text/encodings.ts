@@ -13,6 +13,6 @@ export function decodeText(text: string, encoding: Encoding, what: string): Buff
     (encoding === 'hex'
       ? /^([0-9a-f]{2})*$/i.test(text)
       : bytes.toString('base64').replace(/=+$/, '') === text.replace(/=+$/, ''));
-  if (!isValid) throw new RingraftError('BAD_REQUEST', `the ${what} is not ${encoding}: ${text.slice(0, 40)}`);
+  if (!isValid) throw new RingraftError('BAD_REQUEST', `the ${what} is not valid ${encoding}: ${text.slice(0, 40)}`);
   return bytes;
 }

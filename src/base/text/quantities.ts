@@ -7,8 +7,9 @@ import { durationOf, RingraftError } from '../index.js';
 export function parseDuration(text: string, minMs = 1): number {
   const given = text.trim();
   const ms = durationOf(/^\d+(\.\d+)?$/.test(given) ? `${given}s` : given);
-  if (ms === undefined) throw new RingraftError('BAD_REQUEST', `not a duration: ${text} (try 500ms, 90s, 1h30m, 30d)`);
-  if (Math.round(ms) < minMs) throw new RingraftError('BAD_REQUEST', `${text} is too short: at least ${minMs}ms`);
+  if (ms === undefined)
+    throw new RingraftError('BAD_REQUEST', `invalid duration: ${text} (try 500ms, 90s, 1h30m, 30d)`);
+  if (Math.round(ms) < minMs) throw new RingraftError('BAD_REQUEST', `${text} is too short: the minimum is ${minMs}ms`);
   return Math.round(ms);
 }
 
@@ -26,7 +27,7 @@ export const parseId = (text: string, what: string, min = 0): number => wholeNum
 function wholeNumber(digits: string, text: string, what: string, min: number): number {
   const value = Number(digits);
   if (!/^\d+$/.test(digits) || !Number.isSafeInteger(value) || value < min) {
-    throw new RingraftError('BAD_REQUEST', `${what} is a whole number of at least ${min}, not ${text}`);
+    throw new RingraftError('BAD_REQUEST', `${what} must be a whole number of at least ${min}, not ${text}`);
   }
   return value;
 }

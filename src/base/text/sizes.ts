@@ -7,7 +7,7 @@ const prefixes = 'kMGTP';
 const size = /^(\d*\.?\d+)\s*(?:([kmgtp])(i)?)?(b|bytes?)?$/i;
 
 function notASize(text: string, hint: string): RingraftError {
-  return new RingraftError('BAD_REQUEST', `not a size: ${text} (${hint})`);
+  return new RingraftError('BAD_REQUEST', `invalid size: ${text} (${hint})`);
 }
 
 /** `64MiB`, `512Mi`, `100MB`, `1G`, `1.5 TiB`; a bare number is bytes. The result is rounded to whole bytes. */
@@ -23,7 +23,7 @@ export function parseSize(text: string): number {
   }
   const power = prefix === undefined ? 0 : prefixes.toLowerCase().indexOf(prefix.toLowerCase()) + 1;
   const bytes = Math.round(Number(number) * (binary === undefined ? 1000 : 1024) ** power);
-  if (!Number.isSafeInteger(bytes)) throw notASize(text, 'a size is less than 8PiB');
+  if (!Number.isSafeInteger(bytes)) throw notASize(text, 'it must be less than 8PiB');
   return bytes;
 }
 

@@ -11,6 +11,6 @@ export function switchIn(text: string): boolean | undefined {
 
 export function parseSwitch(text: string, what: string): boolean {
   const isOn = switchIn(text);
-  if (isOn === undefined) throw new RingraftError('BAD_REQUEST', `${what} is on or off, not ${text || 'empty'}`);
+  if (isOn === undefined) throw new RingraftError('BAD_REQUEST', `${what} must be on or off, not ${text || 'empty'}`);
   return isOn;
 }

@@ -64,7 +64,7 @@ function offsetMsOf(zone: string): number | undefined {
  */
 export function parseTime(text: string, what: string): number {
   const refused = (why: string): RingraftError =>
-    new RingraftError('BAD_REQUEST', `${what} is a time such as 2026-12-18T10:15:00Z, not ${text}${why}`);
+    new RingraftError('BAD_REQUEST', `${what} must be a time such as 2026-12-18T10:15:00Z, not ${text}${why}`);
   const given = text.trim().replace(timeInName, '$1:$2:$3');
   if (dayAndHour.test(given)) throw refused(`: it may be a day and an hour; write @${given} for seconds since 1970`);
   const [, epochMs, epochSeconds] = epochTime.exec(given) ?? [];

@@ -2,17 +2,18 @@
  * Turns admin commands for nodes, shards and settings into drafts of cluster map changes. The functions are pure. Each
  * throws if its command is invalid, and returns undefined if there is nothing to change.
  */
+
 import {
   type Feature,
   firstFeatureLevel,
   isNodeId,
-  levelFor,
   type NodeId,
   newestFeatureLevel,
   notInCluster,
   RingraftError,
   supports,
 } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
 import { regionsOf } from '../../protocol/ring/index.js';
 import {
   allShards,
@@ -28,6 +29,7 @@ import {
   type ShardReport,
   splittingShards,
 } from '../../protocol/wire/index.js';
+import { levelTooLow } from './level-refusal.js';
 import type { ChangeDraft } from './map-keeper.js';
 import { holdsNothing, isMoving, receivers, redirected, replicaNodesOf } from './planning.js';
 import { checkReplication, replicaCounts } from './replication-factor.js';
@@ -46,15 +48,16 @@ export function nodeOf(map: ClusterMap, id: string): MapNode {
 export function shardOf(map: ClusterMap, id: number): MapShard {
   const shard = allShards(map).find((known) => known.id === id);
   if (shard?.isLost === true)
-    throw bad(`shard ${id} has no replica since the recovery: \`kvctl cluster recover --empty\` gives it an empty one`);
+    throw bad(`shard ${id} lost all its replicas. Run \`kvctl cluster recover --empty\` to recreate it without data`);
   if (shard !== undefined) return shard;
   throw notInCluster(map.cluster, 'shard', id);
 }
 
+const nameRule = 'use up to 63 lower-case letters, digits, - and _, starting with a letter or digit';
 const isToken = (name: unknown): boolean => typeof name === 'string' && tokenPattern.test(name);
 
 const checkName = (kind: 'zone' | 'host' | 'region', name: unknown): void => {
-  if (!isToken(name)) throw bad(`a ${kind} is lower-case letters, digits, - and _, beginning with a letter or digit`);
+  if (!isToken(name)) throw bad(`invalid ${kind} ${JSON.stringify(name)}: ${nameRule}`);
 };
 
 type NodeLocation = Pick<MapNode, 'host' | 'region'>;
@@ -63,7 +66,7 @@ type NodeLocation = Pick<MapNode, 'host' | 'region'>;
 function whereaboutsOf(map: ClusterMap, host = '', region = ''): NodeLocation {
   if (host !== '') checkName('host', host);
   if (region !== '') checkName('region', region);
-  if (host !== '' || region !== '') checkFeature(map, 'hostsAndRegions', 'a node that names its host or region needs');
+  if (host !== '' || region !== '') checkFeature(map, 'hostsAndRegions', 'a host or region requires');
   return { ...(host === '' ? {} : { host }), ...(region === '' ? {} : { region }) };
 }
 
@@ -73,7 +76,8 @@ const wordsOf = (whereabouts: NodeLocation): string =>
     .join('');
 
 const checkWeight = (weight: unknown): void => {
-  if (typeof weight !== 'number' || !(weight > 0 && weight <= 1000)) throw bad('a weight is above 0 and at most 1000');
+  if (typeof weight !== 'number' || !(weight > 0 && weight <= 1000))
+    throw bad(`the weight must be a number above 0 and at most 1000, not ${JSON.stringify(weight)}`);
 };
 
 /** The feature that these settings or node attributes require, if any. */
@@ -89,9 +93,7 @@ export const featureOfCommand = ({
 
 function checkFeature(map: ClusterMap, feature: Feature, need: string): void {
   if (supports(levelOf(map), feature)) return;
-  throw bad(
-    `${need} feature level ${levelFor(feature)}, and the cluster has ${levelOf(map)}; kvctl cluster status says what it waits for`,
-  );
+  throw levelTooLow(map, feature, need);
 }
 
 /**
@@ -103,16 +105,17 @@ export function join(
   { node }: Extract<ManagerRequest, { op: 'join' }>,
   minLevel = firstFeatureLevel,
 ): ChangeDraft | undefined {
-  if (!isNodeId(node.id)) throw bad('a node id is lower-case letters, digits, - and _, at most 63 characters');
+  if (!isNodeId(node.id)) throw bad(`invalid node id ${JSON.stringify(node.id)}: ${nameRule}`);
   checkName('zone', node.zone);
   checkWeight(node.weight);
   const [speaks, needed] = [node.level ?? firstFeatureLevel, Math.max(levelOf(map), minLevel)];
   if (speaks < needed) {
-    const message = `cluster ${map.cluster} needs feature level ${needed}, this kvd speaks ${speaks}: start a newer version of it`;
+    const message = `cluster ${map.cluster} needs feature level ${needed}, but this kvd supports only ${speaks}: upgrade kvd, or unset RINGRAFT_MAX_LEVEL`;
     throw new RingraftError('CONFIG', message);
   }
   if (map.nodes.some(({ id }) => id === node.id)) return undefined;
-  if (map.nodes.length >= maxMembers) throw bad(`a cluster has at most ${maxMembers} nodes`);
+  if (map.nodes.length >= maxMembers)
+    throw bad(`the cluster already has the maximum of ${maxMembers} nodes. Decommission one first`);
   const whereabouts = whereaboutsOf(map, node.host, node.region);
   const regions = regionsOf(receivers(map));
   // A single node without a region would disable spreading over regions for the whole cluster.
@@ -151,23 +154,25 @@ export function drain(map: ClusterMap, id: string): ChangeDraft | undefined {
 function checkCapacityWithout(map: ClusterMap, node: MapNode): void {
   const left = receivers(map).filter(({ id }) => id !== node.id).length;
   if (left >= map.replication || holdsNothing(map, node.id)) return;
-  const message = `${map.replication} replicas need as many nodes that are up; without ${node.id} there would be ${left}`;
-  throw bad(`${message}. Add a node first`);
+  const message = `that would leave ${counted(left, 'node')} up, fewer than the replication factor of ${map.replication}`;
+  throw bad(`cannot drain ${node.id}: ${message}. Add a node first`);
 }
 
 export function recommission(map: ClusterMap, id: string): ChangeDraft | undefined {
   const node = nodeOf(map, id);
   if (node.condition === 'up') return undefined;
-  if (node.condition === 'down') throw bad(`${id} is down: it takes part again by itself once it is back`);
-  return { kind: 'nodeChanged', summary: `${id} takes part again`, nodes: [{ ...node, condition: 'up' }] };
+  if (node.condition === 'down')
+    throw bad(`cannot recommission ${id}: it is down. Start it, and it rejoins automatically`);
+  return { kind: 'nodeChanged', summary: `${id} was recommissioned`, nodes: [{ ...node, condition: 'up' }] };
 }
 
 /** Removes the node if it holds nothing. Otherwise starts draining it, and the caller responds with BUSY. */
 export function decommission(map: ClusterMap, id: string): ChangeDraft | undefined {
   const node = nodeOf(map, id);
   if (!holdsNothing(map, node.id)) return drain(map, id);
-  if (receivers(map).every((other) => other.id === node.id)) throw bad(`${id} is the last node of the cluster`);
-  return { kind: 'nodeRemoved', summary: `${id} left the cluster for good`, removedNodes: [node.id] };
+  if (receivers(map).every((other) => other.id === node.id))
+    throw bad(`cannot decommission ${id}: no other node is up. Add or start a node first`);
+  return { kind: 'nodeRemoved', summary: `${id} was decommissioned`, removedNodes: [node.id] };
 }
 
 export function setNode(map: ClusterMap, order: Extract<ManagerRequest, { op: 'setNode' }>): ChangeDraft | undefined {
@@ -197,16 +202,19 @@ export function move(
   const homes = replicaNodesOf(shard);
   if (homes.includes(to.id) && !homes.includes(from.id)) return undefined;
   if (!homes.includes(from.id))
-    throw bad(`shard ${shard.id} has no replica on ${from.id}; it is on ${homes.join(', ')}`);
-  if (homes.includes(to.id)) throw bad(`shard ${shard.id} has a replica on ${to.id} already`);
-  if (to.condition !== 'up') throw bad(`${to.id} is ${to.condition}`);
-  if (isMoving(shard) && !isStuck) throw new RingraftError('BUSY', `shard ${shard.id} is being moved already`);
-  if (splittingShards(map).has(shard.id)) throw new RingraftError('BUSY', `shard ${shard.id} is being split`);
+    throw bad(`shard ${shard.id} has no replica on ${from.id}; its replicas are on ${homes.join(', ')}`);
+  if (homes.includes(to.id)) throw bad(`shard ${shard.id} already has a replica on ${to.id}. Choose another node`);
+  if (to.condition !== 'up')
+    throw bad(`cannot move a replica to ${to.id}: it is ${to.condition}. Choose a node that is up`);
+  if (isMoving(shard) && !isStuck)
+    throw new RingraftError('BUSY', `shard ${shard.id} is already being moved. Retry when that move has finished`);
+  if (splittingShards(map).has(shard.id))
+    throw new RingraftError('BUSY', `shard ${shard.id} is being split. Retry when the split has finished`);
   const moved = redirected(
     shard,
     homes.map((id) => (id === from.id ? to.id : id)),
   );
-  return { kind: 'moveBegan', summary: `shard ${shard.id}: ${from.id} -> ${to.id}, by order`, shards: [moved] };
+  return { kind: 'moveBegan', summary: `shard ${shard.id}: ${from.id} -> ${to.id}, on request`, shards: [moved] };
 }
 
 /** Returns the replicas to the nodes they were on. Throws CONFLICT once the shard has begun to change its voters. */
@@ -216,14 +224,14 @@ export function cancelMove(map: ClusterMap, id: number, report: ShardReport | un
   if (shard.adding !== undefined) {
     throw new RingraftError(
       'CONFLICT',
-      `shard ${id} cannot be stopped: it gets the ${shard.replicas.length} replicas that were ordered`,
+      `cannot cancel the move of shard ${id}: it is part of the change to replication factor ${shard.replicas.length}`,
     );
   }
   const isEarly = report !== undefined && report.epoch === shard.epoch && report.missing.length > 0;
   if (!isEarly || report.phase === 'swapping' || report.phase === 'settled') {
     throw new RingraftError(
       'CONFLICT',
-      `shard ${id} cannot be stopped now: its voters are changing, or no leader tells`,
+      `cannot cancel the move of shard ${id} now: it is almost complete, or its leader has not reported its progress`,
     );
   }
   const up = new Set(receivers(map).map((node) => node.id as string));
@@ -235,10 +243,14 @@ export function cancelMove(map: ClusterMap, id: number, report: ShardReport | un
     homes.push(old ?? home);
   }
   const given = report.missing.filter((node) => !homes.includes(node));
-  if (given.length === 0) throw new RingraftError('CONFLICT', `shard ${id} cannot stay: the node it leaves is going`);
+  if (given.length === 0)
+    throw new RingraftError(
+      'CONFLICT',
+      `cannot cancel the move of shard ${id}: its source node is down or being drained`,
+    );
   return {
     kind: 'moveCancelled',
-    summary: `shard ${id}: not to ${given.join(', ')}`,
+    summary: `shard ${id}: cancelled the move to ${given.join(', ')}`,
     shards: [redirected(shard, homes)],
   };
 }
@@ -266,15 +278,18 @@ const settingChecks: Readonly<Record<keyof ClusterSettings, (value: unknown) => 
 export function settings(map: ClusterMap, set: Partial<ClusterSettings>): ChangeDraft | undefined {
   for (const [name, value] of Object.entries(set)) {
     if (!Object.hasOwn(settingChecks, name))
-      throw bad(`no setting is called ${name}; there are ${Object.keys(settingChecks).join(', ')}`);
+      throw bad(`unknown setting ${name}; valid settings: ${Object.keys(settingChecks).join(', ')}`);
+    if (name === 'replication' && !settingChecks.replication(value))
+      throw bad(`replication must be 1, 3 or 5, not ${JSON.stringify(value)}`);
     if (name === 'minShards' && Number(value) > maxShardCount)
-      throw bad(`a cluster has at most ${maxShardCount} shards`);
-    if (!settingChecks[name as keyof ClusterSettings](value)) throw bad(`${name} cannot be ${JSON.stringify(value)}`);
+      throw bad(`a cluster can have at most ${maxShardCount} shards, not ${value}`);
+    if (!settingChecks[name as keyof ClusterSettings](value))
+      throw bad(`invalid value ${JSON.stringify(value)} for ${name}. See \`kvctl cluster set --help\``);
   }
   if (set.level !== undefined) checkHold(map, set.level);
-  if (set.leaderRegions !== undefined) checkFeature(map, 'hostsAndRegions', 'leaderRegions needs');
+  if (set.leaderRegions !== undefined) checkFeature(map, 'hostsAndRegions', 'leaderRegions requires');
   if (set.replication !== undefined) {
-    checkFeature(map, 'replicationChanges', 'another number of replicas needs');
+    checkFeature(map, 'replicationChanges', 'changing the replication factor requires');
     checkReplication(map, set.replication);
   }
   const next = { ...map.settings, ...set };
@@ -286,9 +301,11 @@ export function settings(map: ClusterMap, set: Partial<ClusterSettings>): Change
 function checkHold(map: ClusterMap, level: number): void {
   const current = levelOf(map);
   if (level !== 0 && level < current) {
-    throw bad(`the cluster has feature level ${current}, and that never falls: it cannot be held at ${level}`);
+    throw bad(
+      `cannot hold the feature level at ${level}: the cluster is already at ${current}, and the level cannot be lowered`,
+    );
   }
   if (level > newestFeatureLevel) {
-    throw bad(`the greatest feature level there is in this version is ${newestFeatureLevel}, not ${level}`);
+    throw bad(`level must be at most ${newestFeatureLevel}, the highest feature level of this version, not ${level}`);
   }
 }

@@ -59,7 +59,10 @@ export class BackupRecord {
   async record({ kind, location, ageMs }: FinishedBackup, term: number): Promise<void> {
     const { clock, host } = this.parts;
     if (!this.isSupported) {
-      throw new RingraftError('CONFIG', `recording a backup needs feature level ${levelFor('lastBackup')}`);
+      throw new RingraftError(
+        'CONFIG',
+        `recording a backup requires feature level ${levelFor('lastBackup')}: finish upgrading the nodes`,
+      );
     }
     const recorded: Recorded = { kind, location, takenAtMs: Math.max(1, clock.wallMs() - ageMs) };
     await this.inTurn(async () => {

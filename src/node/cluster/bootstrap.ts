@@ -31,6 +31,7 @@ import {
   type Random,
   RingraftError,
   supports,
+  waitLogLevel,
 } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
@@ -91,7 +92,7 @@ export async function decideBeginning(parts: BootstrapParts): Promise<BootstrapR
     const beginning = await inquiry.run();
     const overflow = beginning.mayFound ? shardOverflow(founding.shards.length, parts.bus.maxPayloadBytes) : undefined;
     if (overflow === undefined) return beginning;
-    throw new RingraftError('CONFIG', `${overflow.message}: raise it, or configure fewer shards`);
+    throw new RingraftError('CONFIG', `${overflow.message}, or configure fewer shards`);
   } finally {
     inquiry.close();
   }
@@ -118,7 +119,7 @@ class ClusterDiscovery {
       const problem = `--replace-cluster requires feature level ${levelFor('scopedSubjects')}`;
       throw new RingraftError(
         'CONFIG',
-        `${problem}: lift the limit on the level, or stop the old nodes and omit the flag`,
+        `${problem}: unset RINGRAFT_MAX_LEVEL, or stop the old nodes and omit the flag`,
       );
     }
     this.choice = new ClusterChoice(parts, founding.cluster);
@@ -153,7 +154,7 @@ class ClusterDiscovery {
       bus.publish('client', ownSubject(mapSubject(founding.cluster), this.scope), emptyBytes, { replyTo: this.inbox });
       await pause(clock, askEveryMs);
       if (stopping?.aborted === true)
-        throw new RingraftError('CLOSED', 'stopped before it was certain what to begin with');
+        throw new RingraftError('CLOSED', 'stopped while waiting for the other founding nodes');
     }
   }
 
@@ -257,19 +258,22 @@ export async function allHaveBegun({ bus, clock, logger, nodeId, founding, goesO
 
 /** Periodically logs what the node is waiting for, and which nodes have responded. */
 class WaitLogger {
+  private readonly startedMs: number;
   private nextMs: number;
 
   constructor(
     private readonly parts: { readonly clock: Clock; readonly logger: Logger },
-    private readonly heard: () => string,
+    private readonly heard: () => FoundingStates['heard'],
   ) {
-    this.nextMs = parts.clock.nowMs() + firstLogMs;
+    this.startedMs = parts.clock.nowMs();
+    this.nextMs = this.startedMs + firstLogMs;
   }
 
   say(message: string): void {
     if (this.parts.clock.nowMs() < this.nextMs) return;
     this.nextMs += logEveryMs;
-    this.parts.logger.warn({ heard: this.heard() }, message);
+    const { clock, logger } = this.parts;
+    logger[waitLogLevel(clock.nowMs() - this.startedMs)](this.heard(), message);
   }
 }
 
@@ -281,5 +285,7 @@ function bootstrapResponse(payload: Buffer, own: FoundingAnswer): AdminAnswer {
     op = undefined;
   }
   if (op === 'founding') return own;
-  return errorAnswer(new RingraftError('NO_LEADER', 'this node is only beginning'));
+  return errorAnswer(
+    new RingraftError('NO_LEADER', 'this node is still starting, and waits for the other founding nodes'),
+  );
 }

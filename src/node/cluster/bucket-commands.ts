@@ -2,6 +2,7 @@
  * Turns admin commands for buckets into drafts of cluster map changes. The functions are pure, and each throws if its
  * command is invalid.
  */
+
 import {
   bucketId,
   type Feature,
@@ -34,6 +35,7 @@ import {
 import { bad } from './admin-commands.js';
 import { checkOrigin } from './bucket-origin.js';
 import { requestedSettings } from './bucket-settings.js';
+import { levelTooLow, upgradeAdvice } from './level-refusal.js';
 import type { ChangeDraft } from './map-keeper.js';
 
 type BucketCommand<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
@@ -57,7 +59,7 @@ export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket
   if (known !== undefined) {
     const isSharded = known.ordered !== true && known.merging === undefined;
     const advice = isSharded && (set.ordered === true || set.mode === 'leaderless') ? `. ${kindAdvice}` : '';
-    throw new RingraftError('CONFLICT', `there is a bucket ${name} already, with id ${known.id}${advice}`);
+    throw new RingraftError('CONFLICT', `bucket ${name} already exists${advice}`);
   }
   checkBucketCount(map);
   const settings = requestedSettings(set, map.replication, undefined, map.epoch + 1);
@@ -77,11 +79,10 @@ export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket
 function checkBucketCount(map: ClusterMap): void {
   if (map.buckets.length < maxBuckets) return;
   const live = map.buckets.filter(({ isRemoved }) => !isRemoved).length;
-  if (live >= maxBuckets)
-    throw bad(`a cluster has at most ${maxBuckets} buckets: remove one that is not needed any more`);
+  if (live >= maxBuckets) throw bad(`the cluster already has the maximum of ${maxBuckets} buckets. Remove one first`);
   const message =
-    `a cluster has at most ${maxBuckets} buckets, and up to feature level ${levelFor('bucketIdRanges') - 1} removed ones count: ` +
-    `${live} are there, and the level is ${levelOf(map)}; kvctl cluster status says what it waits for`;
+    `the cluster has reached the maximum of ${maxBuckets} buckets: it has ${live}, but removed ones count too ` +
+    `below feature level ${levelFor('bucketIdRanges')}, and it is at ${levelOf(map)}. ${upgradeAdvice}`;
   throw bad(message);
 }
 
@@ -95,23 +96,21 @@ export function featureOfBucket(bucket: RequestedBucketSettings): Feature | unde
 }
 
 const needWords: Partial<Record<Feature, string>> = {
-  caches: 'maxBytes, evict and cacheEvict need',
-  sharedBuckets: 'buckets that two sites write need',
-  mirrors: 'mirrors need',
-  leaderlessBuckets: 'leaderless buckets need',
-  history: 'a history needs',
-  orderedBuckets: 'ordered buckets need',
-  bucketLabels: 'description and metadata need',
-  largeValues: `a maxValueBytes above ${maxOrdinaryValueBytes} needs`,
-  announcements: 'buckets that announce their changes need',
+  caches: 'maxBytes, evict and cacheEvict require',
+  sharedBuckets: 'buckets that two sites write require',
+  mirrors: 'mirrors require',
+  leaderlessBuckets: 'leaderless buckets require',
+  history: 'history requires',
+  orderedBuckets: 'ordered buckets require',
+  bucketLabels: 'description and metadata require',
+  largeValues: `a maxValueBytes above ${maxOrdinaryValueBytes} requires`,
+  announcements: 'change announcements require',
 };
 
 function checkLevel(map: ClusterMap, bucket: MapBucket): void {
   const needed = featureOfBucket(bucket);
   if (needed === undefined || supports(levelOf(map), needed)) return;
-  const need = needWords[needed] ?? 'these settings need';
-  const message = `${need} feature level ${levelFor(needed)}, and the cluster has ${levelOf(map)}`;
-  throw bad(`${message}; kvctl cluster status says what it waits for`);
+  throw levelTooLow(map, needed, needWords[needed] ?? 'these settings require');
 }
 
 /**
@@ -124,7 +123,9 @@ function unusedId(map: ClusterMap): MapBucket['id'] {
   const first = used.ranges[0] as IdRange;
   const id = first[0] > 1 ? 1 : first[1] + 1;
   if (id <= maxBucketsEver) return bucketId(id);
-  throw bad(`a cluster has at most ${maxBucketsEver} buckets in its life, and this one has had them`);
+  throw bad(
+    `the cluster has used all ${maxBucketsEver} bucket ids, and ids of removed buckets are not reused. Use an existing bucket, or restore a backup into a new cluster`,
+  );
 }
 
 export function configureBucket(map: ClusterMap, order: BucketCommand<'configureBucket'>): ChangeDraft | undefined {
@@ -152,18 +153,16 @@ export function renameBucket(map: ClusterMap, order: BucketCommand<'renameBucket
   checkNewBucketName(to, levelOf(map));
   const known = bucketOf(map, name);
   if (!supports(levelOf(map), 'bucketRenames')) {
-    throw bad(
-      `buckets are renamed from feature level ${levelFor('bucketRenames')} on, and the cluster has ${levelOf(map)}`,
-    );
+    throw levelTooLow(map, 'bucketRenames', 'renaming a bucket requires');
   }
   if (name === to) return undefined;
   const other = liveBucket(map.buckets, to);
-  if (other !== undefined && !replace) throw new RingraftError('CONFLICT', `there is a bucket ${to} already`);
+  if (other !== undefined && !replace) throw new RingraftError('CONFLICT', `bucket ${to} already exists`);
   const gone = other === undefined ? [] : [{ ...other, isRemoved: true }];
-  const words = other === undefined ? '' : `, in place of (${other.id})`;
+  const words = other === undefined ? '' : `, replacing bucket id ${other.id}`;
   return {
     kind: 'bucketChanged',
-    summary: `bucket ${name} (${known.id}) is ${to} now${words}`,
+    summary: `bucket ${name} (${known.id}) was renamed to ${to}${words}`,
     buckets: [{ ...known, name: to, ...replacing(map, other) }, ...gone],
   };
 }
@@ -175,7 +174,8 @@ export function renewMirror(
 ): ChangeDraft | undefined {
   const known = bucketOf(map, name);
   if (known.id !== id || known.mirror === undefined) return undefined;
-  if (known.ordered !== true) throw bad(`bucket ${name} is not ordered: it copies its source again in place`);
+  if (known.ordered !== true)
+    throw bad(`cannot recreate mirror ${name}: only an ordered mirror is recreated for a resync`);
   const bucket = wholeBucket({
     ...known,
     ...replacing(map, known),
@@ -185,7 +185,7 @@ export function renewMirror(
   });
   return {
     kind: 'bucketCreated',
-    summary: `bucket ${name} (${bucket.id}), in place of (${id}), to copy its source again`,
+    summary: `bucket ${name} (${bucket.id}) replaces bucket id ${id}, to resync the mirror`,
     buckets: [bucket, { ...known, isRemoved: true }],
   };
 }
@@ -199,15 +199,15 @@ export function renewBuckets(
   wallMs: number,
 ): ChangeDraft | undefined {
   if (!supports(levelOf(map), 'bucketRenewals')) {
-    const levels = `from feature level ${levelFor('bucketRenewals')} on, and the cluster has ${levelOf(map)}`;
-    throw bad(`buckets are renewed ${levels}`);
+    throw levelTooLow(map, 'bucketRenewals', 'replacing buckets with empty ones requires');
   }
   const wanted = new Set(ids);
   const old = map.buckets.filter(({ id, isRemoved }) => !isRemoved && wanted.has(id));
   if (old.length === 0) return undefined;
   const renewed: MapBucket[] = [];
   for (const { ringTag: _tag, createdAtMs: _at, indexes: _indexes, replaces: _replaces, ...kept } of old) {
-    if (kept.mirror !== undefined) throw bad(`bucket ${kept.name} is a mirror, which only its source may empty`);
+    if (kept.mirror !== undefined)
+      throw bad(`cannot empty bucket ${kept.name}: it is a mirror. Promote or remove it first`);
     const id = unusedId({ ...map, buckets: [...map.buckets, ...renewed] });
     const createdAtMs = kept.ordered === true ? wallMs : undefined;
     const merging = kept.merging && mergingFrom(map.epoch + 1, kept.merging);
@@ -215,7 +215,7 @@ export function renewBuckets(
   }
   return {
     kind: 'bucketCreated',
-    summary: `empty buckets in place of ${old.map(({ name, id }) => `${name} (${id})`).join(', ')}`,
+    summary: `empty buckets replace ${old.map(({ name, id }) => `${name} (${id})`).join(', ')}`,
     buckets: [...renewed, ...old.map((bucket) => ({ ...bucket, isRemoved: true }))],
   };
 }
@@ -224,7 +224,7 @@ export function removeBucket(map: ClusterMap, { name }: BucketCommand<'removeBuc
   const known = bucketOf(map, name);
   return {
     kind: 'bucketRemoved',
-    summary: `bucket ${name} (${known.id}), with all it held`,
+    summary: `bucket ${name} (${known.id}), with all its keys`,
     buckets: [{ ...known, isRemoved: true }],
   };
 }

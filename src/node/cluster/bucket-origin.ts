@@ -17,5 +17,5 @@ export function checkOrigin(map: ClusterMap, bucket: MapBucket, known?: MapBucke
   const createdAtMs = map.buckets.find(({ name, isRemoved }) => !isRemoved && `KV_${name}` === stream)?.createdAtMs;
   if (![createdAtMs ?? unknownTimeMs, unknownTimeMs].some((ms) => origin === originOfStream(stream, ms))) return;
   const advice = 'Name the source with --from or --domain';
-  throw bad(`stream ${stream} cannot be moved in: Ringraft answers for it, not JetStream. ${advice}`);
+  throw bad(`cannot move in stream ${stream}: it is served by Ringraft, not JetStream. ${advice}`);
 }

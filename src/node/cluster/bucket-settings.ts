@@ -29,15 +29,13 @@ export function requestedSettings(
   const settings = { ...wanted, ...policies, mirror: wanted.mirror ?? undefined };
   if (settings.mode === 'leaderless') {
     if (wish.announce === true) {
-      throw bad(
-        'a leaderless bucket announces no changes: no node knows all of them, and a merge may undo what was said',
-      );
+      throw bad('a leaderless bucket cannot announce changes. Use a watch, or a sharded or ordered bucket');
     }
     if (wish.defaultLevel !== undefined) {
-      throw bad('a leaderless bucket takes no default level: its reads ask as many nodes as readQuorum says');
+      throw bad('a leaderless bucket cannot have a default consistency level. Set readQuorum instead');
     }
     if (wish.history !== undefined) {
-      throw bad('a leaderless bucket takes no history: its writes have no order, so no version is the one before');
+      throw bad('a leaderless bucket cannot keep a history. Use a sharded or ordered bucket');
     }
     const sharedSince = known?.merging?.sharedSince ?? (wish.mirror ? epoch : undefined);
     return {
@@ -50,10 +48,12 @@ export function requestedSettings(
     };
   }
   if (wish.mirror && known !== undefined)
-    throw bad(`bucket ${known.name} has leaders: a mirror is a bucket of its own`);
+    throw bad(
+      `cannot turn bucket ${known.name} into a mirror, because it is not leaderless. Create the mirror under a new name`,
+    );
   const stray = bucketSettingList.find(({ name, isLeaderless }) => isLeaderless && wish[name] !== undefined);
   if (stray === undefined) return settings;
-  throw bad(`${stray.name} is for leaderless buckets, which are created with mode leaderless`);
+  throw bad(`${stray.name} applies only to leaderless buckets. Omit it, or create the bucket with mode leaderless`);
 }
 
 /**
@@ -63,13 +63,19 @@ export function requestedSettings(
 function checkImmutable({ mode, merge, ordered }: RequestedBucketSettings, known: MapBucket): void {
   const { name, mode: former, merging } = known;
   if (ordered !== undefined && ordered !== (known.ordered === true)) {
-    throw bad(`bucket ${name} is ${ordered ? 'not ordered' : 'ordered'} for good: create another one`);
+    throw bad(
+      `bucket ${name} is ${ordered ? 'not ordered' : 'ordered'}, and that cannot be changed. Create another bucket`,
+    );
   }
   if (mode !== undefined && mode !== former && (mode === 'leaderless' || former === 'leaderless')) {
-    throw bad(`bucket ${name} has mode ${former} for good: create another one with mode ${mode}`);
+    throw bad(
+      `bucket ${name} has mode ${former}, which cannot be changed to ${mode}. Create another bucket with mode ${mode}`,
+    );
   }
   if (merge !== undefined && merging !== undefined && merge !== merging.kind) {
-    throw bad(`bucket ${name} merges as ${merging.kind} for good: create another one with merge ${merge}`);
+    throw bad(
+      `bucket ${name} has merge ${merging.kind}, which cannot be changed. Create another bucket with merge ${merge}`,
+    );
   }
 }
 
@@ -77,14 +83,16 @@ function checkQuota(wish: RequestedBucketSettings, known: MapBucket | undefined)
   const { maxBytes = known?.maxBytes, cacheShare = known?.cacheShare } = wish;
   const evictAsked = policyOf(wish.evict);
   if ((maxBytes || evictAsked) && (wish.mode ?? known?.mode) === 'leaderless') {
-    throw bad(`a leaderless bucket takes no ${maxBytes ? 'maxBytes' : 'evict'}: it has no leader to choose what goes`);
+    throw bad(
+      `${maxBytes ? 'maxBytes' : 'evict'} cannot be set on a leaderless bucket. Use a sharded bucket, or a TTL`,
+    );
   }
   if (maxBytes && (wish.mirror === undefined ? known?.mirror : wish.mirror)) {
-    throw bad('a mirror takes no maxBytes: it holds what the bucket holds that it follows');
+    throw bad('maxBytes cannot be set on a mirror. Limit its source bucket instead');
   }
-  if (evictAsked && !maxBytes) throw bad('evict needs maxBytes: a bucket without a bound is never full');
+  if (evictAsked && !maxBytes) throw bad('evict requires maxBytes, the size at which keys are evicted');
   if (policyOf(wish.cacheEvict) && !cacheShare) {
-    throw bad('cacheEvict needs cacheShare: it is for a part of the cache that the bucket has to itself');
+    throw bad('cacheEvict requires cacheShare, the share of the cache that is reserved for the bucket');
   }
 }
 
@@ -93,7 +101,7 @@ function mergingAsked(wish: RequestedBucketSettings, replication: number, known:
   const quorum = (name: 'writeQuorum' | 'readQuorum'): number => {
     const nodes = wish[name] ?? known?.[name] ?? majority;
     if (nodes <= replication) return nodes;
-    throw bad(`${name} is at most ${replication}, the replicas of a key, not ${nodes}`);
+    throw bad(`${name} must be at most the replication factor, ${replication}, not ${nodes}`);
   };
   return {
     kind: wish.merge ?? known?.kind ?? 'siblings',

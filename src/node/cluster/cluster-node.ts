@@ -287,7 +287,10 @@ export class ClusterNode {
    */
   private onRemoved({ epoch }: ClusterMap): void {
     const { logger, name, restart, onFatal } = this.parts;
-    logger.warn({ epoch }, 'this node has been removed from the cluster');
+    logger.warn(
+      { epoch },
+      'this node has been removed from the cluster: stop it, or start it with --join to add it again',
+    );
     const rejoins = this.options.origin.type === 'join' && this.membership === 'unknown' && !this.follower.isConfirmed;
     this.membership = 'removed';
     name.release();

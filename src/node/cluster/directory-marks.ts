@@ -33,7 +33,7 @@ export async function admitMap(
     throw new RingraftError('CONFIG', foreignDirectory(map.cluster, directory.clusterId));
   const level = Math.max(levelOf(map), isFenced(map) ? levelFor('scopedSubjects') : 0);
   if (level > highestLevel) {
-    const message = `cluster ${map.cluster} has feature level ${level}, this kvd speaks ${highestLevel}: start a newer version of it`;
+    const message = `cluster ${map.cluster} has feature level ${level}, but this kvd supports only ${highestLevel}: upgrade kvd, or unset RINGRAFT_MAX_LEVEL`;
     throw new RingraftError('CONFIG', message);
   }
   await directory.raise(level);

@@ -141,7 +141,7 @@ export class FeatureLevels {
     const { level, nodes } = this.certain ?? { level: firstFeatureLevel, nodes: new Set() };
     if (level <= levelOf(map)) return undefined;
     if (level > (holdOf(map) ?? level) || !map.nodes.every(({ id }) => nodes.has(id))) return undefined;
-    return { kind: 'levelRaised', summary: `feature level ${level}: every node speaks it`, level };
+    return { kind: 'levelRaised', summary: `feature level ${level}: every node supports it`, level };
   }
 
   /** Whether no known obstacle remains, so that the level is about to reach the highest one. */
@@ -169,7 +169,7 @@ export class FeatureLevels {
       const level = this.known.get(id)?.level;
       if (level === undefined || level >= needed) return [];
       return [
-        `${id} speaks feature level ${level}, the cluster needs ${needed}: it gets no data until its kvd is updated`,
+        `${id} supports only feature level ${level}, but the cluster requires ${needed}: it gets no data until you upgrade its kvd`,
       ];
     });
   }

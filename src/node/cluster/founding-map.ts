@@ -103,10 +103,13 @@ export function checkConfiguration(own: ClusterMap, founded: ClusterMap): void {
   const shards = own.shards.length === founded.shards.length ? founded.shards : own.shards;
   const wanted = facts({ ...own, shards, replication: founded.settings.replication ?? own.replication });
   const texts = facts(founded).flatMap(([name, value], at) =>
-    value === wanted[at]?.[1] ? [] : [`${name}: founded with ${value}, the configuration says ${wanted[at]?.[1]}`],
+    value === wanted[at]?.[1] ? [] : [`${name} is ${wanted[at]?.[1]}, but was ${value} at bootstrap`],
   );
   if (texts.length === 0) return;
-  throw new RingraftError('CONFIG', `cluster ${founded.cluster} exists, and cannot be changed so: ${texts.join('; ')}`);
+  throw new RingraftError(
+    'CONFIG',
+    `the configuration conflicts with the existing cluster ${founded.cluster}: ${texts.join('; ')}. Restore the original settings`,
+  );
 }
 
 const fixedFacts = ({ shards, replication, raft }: ClusterMap): readonly (readonly [string, unknown])[] => [

@@ -53,9 +53,12 @@ export class FoundingStates {
     });
   }
 
-  /** The responses so far, for log messages. */
-  get heard(): string {
-    return [...this.responses].map(([node, { founding }]) => `${node}: ${founding}`).join(', ') || 'nobody';
+  /** The responses so far, and the nodes that have not responded, as fields of a log line. */
+  get heard(): { readonly heard: string; readonly missing: readonly NodeId[] } {
+    return {
+      heard: [...this.responses].map(([node, { founding }]) => `${node}: ${founding}`).join(', ') || 'no node',
+      missing: this.others.filter((node) => !this.responses.has(node)),
+    };
   }
 }
 

@@ -2,7 +2,8 @@
  * Turns admin commands for secondary indexes into drafts of cluster map changes. The functions are pure, and each
  * throws if its command is invalid.
  */
-import { type Feature, levelFor, RingraftError, supports } from '../../base/index.js';
+
+import { type Feature, RingraftError, supports } from '../../base/index.js';
 import { parseSource } from '../../protocol/indexes/index.js';
 import {
   type BucketIndex,
@@ -18,6 +19,7 @@ import {
 } from '../../protocol/wire/index.js';
 import { bad } from './admin-commands.js';
 import { bucketOf } from './bucket-commands.js';
+import { levelTooLow } from './level-refusal.js';
 import type { ChangeDraft } from './map-keeper.js';
 
 type IndexCommand<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
@@ -35,10 +37,12 @@ const changed = (bucket: MapBucket, indexes: readonly BucketIndex[], summary: st
 export function createIndex(map: ClusterMap, order: IndexCommand<'createIndex'>): ChangeDraft | undefined {
   const bucket = bucketOf(map, order.name);
   if (bucket.merging !== undefined) {
-    throw bad(`bucket ${bucket.name} is leaderless, and has no indexes: no node knows all of its values`);
+    throw bad(`bucket ${bucket.name} is leaderless, and cannot have indexes. Use a sharded or ordered bucket`);
   }
   if (!namePattern.test(order.index)) {
-    throw bad('an index is named with letters, digits, - and _, beginning with a letter or _, at most 63');
+    throw bad(
+      `invalid index name ${JSON.stringify(order.index)}: use up to 63 letters, digits, - and _, starting with a letter or _`,
+    );
   }
   parseSource(order.on);
   const { indexes = [] } = bucket;
@@ -46,36 +50,40 @@ export function createIndex(map: ClusterMap, order: IndexCommand<'createIndex'>)
   if (order.unique === true) {
     checkLevel(map, 'unique indexes', 'uniqueIndexes');
     const hasHadAll = removedBucketsOf(map).has(gatesBucketId) || map.buckets.some(({ id }) => id === gatesBucketId);
-    if (hasHadAll) throw bad(`unique indexes need the bucket id ${gatesBucketId}, which a bucket of this cluster had`);
+    if (hasHadAll)
+      throw bad(
+        `this cluster cannot have unique indexes: they require bucket id ${gatesBucketId}, which one of its buckets has used`,
+      );
   }
   const known = indexes.find(({ name }) => name === order.index);
   if (known?.on === order.on) {
     if (order.unique !== true || known.unique !== undefined) return undefined;
-    return changed(bucket, withIndex(indexes, { ...known, ...unique }), `index ${order.index} is to be unique`);
+    return changed(bucket, withIndex(indexes, { ...known, ...unique }), `index ${order.index} is being made unique`);
   }
   if (known !== undefined) {
-    const message = `bucket ${bucket.name} has an index ${known.name} over ${known.on}; drop it first, or take another name`;
+    const message = `bucket ${bucket.name} already has an index ${known.name} on ${known.on}. Drop it first, or choose another name`;
     throw new RingraftError('CONFLICT', message);
   }
   checkLevel(map, 'indexes', 'indexes');
-  if (indexes.length >= maxIndexes) throw bad(`a bucket has at most ${maxIndexes} indexes`);
+  if (indexes.length >= maxIndexes)
+    throw bad(`bucket ${bucket.name} already has the maximum of ${maxIndexes} indexes. Drop one first`);
   const all = map.buckets.reduce((sum, each) => sum + (each.indexes?.length ?? 0), 0);
-  if (all >= maxIndexesOfCluster) throw bad(`a cluster has at most ${maxIndexesOfCluster} indexes`);
+  if (all >= maxIndexesOfCluster)
+    throw bad(`the cluster already has the maximum of ${maxIndexesOfCluster} indexes. Drop one first`);
   const added = withIndex(indexes, { name: order.index, on: order.on, id: map.epoch + 1, ...unique });
   return changed(bucket, added, `${order.unique === true ? 'unique ' : ''}index ${order.index} over ${order.on}`);
 }
 
 function checkLevel(map: ClusterMap, what: string, needed: Feature): void {
   if (supports(levelOf(map), needed)) return;
-  const levels = `${what} need feature level ${levelFor(needed)}, and the cluster has ${levelOf(map)}`;
-  throw bad(`${levels}; kvctl cluster status says what it waits for`);
+  throw levelTooLow(map, needed, `${what} require`);
 }
 
 /** Adds or replaces an index, keeping the list sorted by name. */
 const withIndex = (indexes: readonly BucketIndex[], added: BucketIndex): readonly BucketIndex[] =>
   [...indexes.filter(({ name }) => name !== added.name), added].sort((one, other) => (one.name < other.name ? -1 : 1));
 
-const summaries = { checking: 'is kept unique from now on', kept: 'is unique', none: 'is not unique' } as const;
+const summaries = { checking: 'now refuses duplicate values', kept: 'is unique', none: 'is not unique' } as const;
 
 /** Returns undefined if the index is already in that state. */
 export function setUnique(
@@ -88,8 +96,10 @@ export function setUnique(
   // A mirror does not enforce uniqueness, so it may have received duplicates since the last check.
   const isStillKept = known === 'kept' && bucket.mirror === undefined;
   if (known === unique || (isStillKept && unique === 'checking')) return undefined;
-  if (unique !== 'none' && before === undefined) throw bad(`index ${wanted} of bucket ${name} is not to be unique`);
-  if (unique === 'kept' && before !== 'checking') throw bad(`nobody has looked for equal values of ${wanted} yet`);
+  if (unique !== 'none' && before === undefined)
+    throw bad(`index ${wanted} of bucket ${name} is not a unique index. Create it again as unique`);
+  if (unique === 'kept' && before !== 'checking')
+    throw bad(`index ${wanted} has not been checked for duplicate values yet. Create it again as unique`);
   const next = unique === 'none' ? index : { ...index, unique };
   return changed(bucket, withIndex(bucket.indexes ?? [], next), `index ${wanted} ${summaries[unique]}`);
 }
@@ -107,5 +117,5 @@ export function dropIndex(map: ClusterMap, order: IndexCommand<'dropIndex'>): Ch
   const bucket = bucketOf(map, order.name);
   const { id } = indexNamed(bucket, order.index);
   const left = (bucket.indexes ?? []).filter((index) => index.id !== id);
-  return changed(bucket, left, `no index ${order.index} any more`);
+  return changed(bucket, left, `index ${order.index} was dropped`);
 }

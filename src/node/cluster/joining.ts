@@ -7,6 +7,7 @@ import {
   noMajorityCodes,
   pause,
   RingraftError,
+  waitLogLevel,
 } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import {
@@ -81,8 +82,9 @@ export async function joinCluster({
   const mapSubscription = bus.subscribe('client', `${inbox}.map`, joiningParts(hearCurrent));
   const send = (request: ManagerRequest, replyTo: string): void =>
     bus.publish('client', subject, Buffer.from(JSON.stringify(request)), { ...options, replyTo });
+  const startedMs = clock.nowMs();
   try {
-    for (let nextLogMs = clock.nowMs() + firstLogMs; outcome === undefined; ) {
+    for (let nextLogMs = startedMs + firstLogMs; outcome === undefined; ) {
       // The manager defers a name until gossip declares its node dead. If that node still runs, waiting is pointless.
       if (current !== undefined) {
         await name.acquire(current);
@@ -90,10 +92,14 @@ export async function joinCluster({
       } else if (obstacle !== silence) send({ op: 'map' }, `${inbox}.map`);
       send({ op: 'join', node }, inbox);
       await pause(clock, askEveryMs);
-      if (stopping?.aborted === true) throw new RingraftError('CLOSED', 'stopped before the cluster took it in');
+      if (stopping?.aborted === true)
+        throw new RingraftError('CLOSED', 'stopped before the node had joined the cluster');
       if (outcome === undefined && clock.nowMs() >= nextLogMs) {
         nextLogMs += logEveryMs;
-        logger.warn({ cluster, obstacle }, 'not admitted to the cluster yet: retrying');
+        logger[waitLogLevel(clock.nowMs() - startedMs)](
+          { cluster, obstacle },
+          'not admitted to the cluster yet: retrying',
+        );
       }
     }
   } finally {
@@ -121,10 +127,10 @@ function answerOf(payload: Buffer): ClusterMap | RingraftError | string {
   try {
     answer = JSON.parse(payload.toString()) as typeof answer;
   } catch {
-    return 'the manager gave an answer that does not read';
+    return 'the response of the manager is not valid JSON';
   }
   if (answer?.map !== undefined) return withWholeBuckets(answer.map as ClusterMap);
-  if (answer?.error === undefined) return 'the manager gave an answer of another kind';
+  if (answer?.error === undefined) return 'the response of the manager contains no cluster map';
   const { code, message } = answer.error as ErrorBody;
   const isTransient = [...noMajorityCodes, 'NOT_LEADER', 'BUSY'].includes(code);
   return isTransient ? message : new RingraftError(code, `the cluster refuses this node: ${message}`);

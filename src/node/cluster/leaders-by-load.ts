@@ -138,7 +138,7 @@ export class LeadersByLoad {
         });
       const [best] = moves.sort((a, b) => a.peak - b.peak || partOf(a.to) - partOf(b.to));
       if (best === undefined) continue;
-      const why = `${from} had ${Math.round(100 * (partOf(from) - 1))} % more than its part of the load`;
+      const why = `${from} had ${Math.round(100 * (partOf(from) - 1))} % more than its share of the load`;
       const summary = `shard ${best.shard.id} is led by ${best.to}: ${why}`;
       return { kind: 'leadersSpread', summary, shards: [ledByLoad(best.shard, best.to)] };
     }

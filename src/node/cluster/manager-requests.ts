@@ -85,13 +85,13 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
     processorMs: required('milliseconds', isCount),
     eventLoopMs: optional('milliseconds', isCount),
     lagMs: optional('milliseconds', isCount),
-    machine: optional('an object of hostname and cores', isMachine),
-    shards: required('a list of what shards did', listOf(isWork)),
-    sizes: required('a list of sizes of shards', listOf(isSize)),
+    machine: optional('an object with hostname and cores', isMachine),
+    shards: required('a list of shard loads', listOf(isWork)),
+    sizes: required('a list of shard sizes', listOf(isSize)),
   },
   map: {},
   history: { limit: required('a whole number above 0', isPositive), before: optional('an epoch', isCount) },
-  join: { node: required('an object of id, zone and weight', isJoiner) },
+  join: { node: required('an object with id, zone and weight', isJoiner) },
   drain: { node },
   recommission: { node },
   decommission: { node, force: optional('true or false', isFlag) },
@@ -110,21 +110,21 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
     name: bucketName,
     ...bucketSettings,
     ringTag: optional('the ring tag of a bucket', (tag) => isCount(tag) && (tag as number) <= maxBucketsEver),
-    mirror: optional('an object of from and bucket', isMirroring),
+    mirror: optional('an object with from and bucket', isMirroring),
   },
   configureBucket: {
     name: bucketName,
     ...bucketSettings,
-    mirror: optional('an object of from and bucket, or null', (value) => value === null || isMirroring(value)),
+    mirror: optional('an object with from and bucket, or null', (value) => value === null || isMirroring(value)),
   },
   renameBucket: { name: bucketName, to: bucketName, replace: optional('true or false', isFlag) },
   renewMirror: { name: bucketName, id: required('the id of a bucket', isCount) },
-  renewBuckets: { ids: required('a list of ids of buckets', listOf(isCount)) },
+  renewBuckets: { ids: required('a list of bucket ids', listOf(isCount)) },
   removeBucket: { name: bucketName },
   createIndex: {
     name: bucketName,
     index: indexName,
-    on: required('what the index is over, such as $.email', isText),
+    on: required('the field to index, such as $.email', isText),
     unique: optional('true or false', isFlag),
   },
   setUnique: { name: bucketName, index: indexName, unique: oneOf(['checking', 'kept', 'none']) },
@@ -132,7 +132,7 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   recordBackup: {
     kind: required(`one of ${backupKinds.join(', ')}`, (value) => backupKinds.some((kind) => kind === value)),
     location: required(
-      `a text of at most ${maxBackupLocationLength} characters`,
+      `a string of at most ${maxBackupLocationLength} characters`,
       (value) => typeof value === 'string' && value.length <= maxBackupLocationLength,
     ),
     ageMs: required('milliseconds', isCount),
@@ -141,7 +141,7 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
 
 const maxOrderIdLength = 64;
 const orderId = optional(
-  `a text of 1 to ${maxOrderIdLength} characters`,
+  `a string of 1 to ${maxOrderIdLength} characters`,
   (value) => typeof value === 'string' && value.length > 0 && value.length <= maxOrderIdLength,
 );
 

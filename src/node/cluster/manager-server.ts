@@ -173,10 +173,11 @@ export class ManagerServer {
         onFatal(error);
         return;
       }
-      // NOT_LEADER means that the term ended during startup, which is normal while leadership moves to the preferred
-      // node.
-      const isOver = error.code === 'NOT_LEADER';
-      logger[isOver ? 'info' : 'warn']({ term, error: messageOf(error) }, 'could not start the cluster manager');
+      // A term often ends during startup, because leadership moves to the preferred node.
+      const fields = { term, error: messageOf(error) };
+      if (error.code === 'NOT_LEADER' || this.stopped || this.term !== term)
+        logger.debug(fields, 'this node no longer leads the system shard, and does not become manager');
+      else logger.warn(fields, 'could not start the cluster manager: retrying');
       // The next `look` retries, unless the term has ended by then.
       if (this.term === term) this.term = 0;
     }
@@ -239,7 +240,7 @@ export class ManagerServer {
     if (addressee !== undefined && addressee !== host.maps.clusterId) return;
     void this.answer(message).then((answer) => {
       if (replyTo === undefined) return;
-      for (const part of encodeAnswer(answer, bus.maxPayloadBytes, 'ask for less'))
+      for (const part of encodeAnswer(answer, bus.maxPayloadBytes, 'request fewer entries'))
         bus.publish('client', replyTo, part);
     });
   }
@@ -251,7 +252,7 @@ export class ManagerServer {
       if (isFromOutside && (op === 'report' || op === 'load')) throw reservedForMembers(op);
       const { manager } = this;
       if (manager === undefined)
-        throw new RingraftError('NOT_LEADER', 'this node does not manage the cluster any more');
+        throw new RingraftError('NOT_LEADER', 'this node is no longer the manager. Retry the command');
       return await this.execute(manager, received);
     } catch (error) {
       if (isRingraftError(error)) return errorAnswer(error);
@@ -270,7 +271,7 @@ export class ManagerServer {
     if (state !== 'alive' && state !== 'suspect') return;
     throw new RingraftError(
       'BUSY',
-      `a node ${id} is running: another one needs another name, or must wait until it is gone`,
+      `a node named ${id} is already running. Choose another name, or stop that node first`,
     );
   }
 
@@ -367,10 +368,10 @@ export class ManagerServer {
         );
         const left = manager.map.nodes.find(({ id }) => id === request.node);
         if (left === undefined) return answer;
-        const holds = holdsNothing(manager.map, left.id) ? 'nothing any more' : 'replicas still';
+        const holds = holdsNothing(manager.map, left.id) ? 'has no replicas left' : 'still has replicas';
         throw new RingraftError(
           'BUSY',
-          `${request.node} is being drained and holds ${holds}: ask again when it is drained`,
+          `${request.node} is being drained and ${holds}. Repeat the command when it is drained`,
         );
       }
       case 'setNode':
@@ -384,7 +385,7 @@ export class ManagerServer {
           const draft = orders.move(map, request, moves.stuck.has(shardId));
           // Sizes are estimates and gossip is late, so the administrator has the last word.
           if (draft !== undefined && !targets.hasSpaceFor(to, shardId))
-            warning = `${targets.describeLack(to)}. The move is withdrawn if it gets stuck`;
+            warning = `${targets.describeLack(to)}. The move is cancelled if it gets stuck`;
           return ofShard(shardId, draft);
         });
         return warning === undefined ? answer : { ...answer, warning };

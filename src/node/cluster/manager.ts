@@ -17,6 +17,7 @@ import {
   type ShardId,
   type Timer,
 } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
   allShards,
@@ -149,7 +150,10 @@ export class Manager {
     this.queue.discardPlan();
     // After NOT_LEADER, `ManagerServer` stops this manager. Any other error is transient.
     if (error.code !== 'NOT_LEADER')
-      this.parts.logger.warn({ error: messageOf(error) }, 'a step of the manager failed');
+      this.parts.logger.warn(
+        { error: messageOf(error) },
+        'the manager could not update the cluster map, and will retry',
+      );
   }
 
   takeReports(reports: readonly ShardReport[], leader?: NodeId): void {
@@ -205,7 +209,7 @@ export class Manager {
       const isGone = state !== 'alive' && state !== 'suspect';
       if (node.condition === 'up' && isGone && forMs >= map.settings.downAfterMs) {
         nodes.push({ ...node, condition: 'down' });
-        summary.push(`${node.id} has been gone for ${Math.round(forMs / 1000)} s`);
+        summary.push(`${node.id} has been unreachable for ${Math.round(forMs / 1000)} s`);
       } else if (node.condition === 'down' && state === 'alive') {
         nodes.push({ ...node, condition: 'up' });
         summary.push(`${node.id} is back`);
@@ -279,7 +283,7 @@ export class Manager {
     if (shards.length === 0) return undefined;
     this.leadersByLoad.forget();
     const some = shards.slice(0, shardsPerChange);
-    return { kind: 'leadersSpread', summary: `${some.length} shards get another leader`, shards: some };
+    return { kind: 'leadersSpread', summary: `new leaders for ${counted(some.length, 'shard')}`, shards: some };
   }
 }
 
@@ -289,5 +293,5 @@ export class Manager {
  */
 const identitiesDrawn = (map: ClusterMap): ChangeDraft | undefined =>
   lacksIdentities(map)
-    ? { kind: 'settingsChanged', summary: 'the cluster and its buckets have identities' }
+    ? { kind: 'settingsChanged', summary: 'assigned unique ids to the cluster and its buckets' }
     : undefined;

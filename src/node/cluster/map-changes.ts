@@ -71,17 +71,17 @@ export function checkMap(map: ClusterMap): void {
     assert(homes.length > 0, () => `shard ${id} has no replica`);
     assert(
       new Set([...homes, ...leaving]).size === homes.length + leaving.length,
-      () => `shard ${id} is twice on a node`,
+      () => `shard ${id} has two replicas on one node`,
     );
     for (const home of [...homes, ...leaving])
-      assert(nodes.has(home), () => `shard ${id} is on ${home}, which is not there`);
+      assert(nodes.has(home), () => `shard ${id} is on ${home}, which is not in the map`);
   }
 }
 
 function checkHalves({ shards }: ClusterMap): void {
   for (const [at, { id, split, arcStart, arcEnd }] of shards.entries()) {
     if (split === undefined) continue;
-    assert(id <= shards.length && split.from < id, () => `shard ${id} has no id of a half`);
+    assert(id <= shards.length && split.from < id, () => `shard ${id} has an invalid id for a child of a split`);
     assert(
       arcStart < arcEnd && shards[at - 1]?.arcEnd === arcStart,
       () => `shard ${id} does not begin where another one ends`,
@@ -96,7 +96,10 @@ function checkBuckets(map: ClusterMap): void {
   assert(new Set(buckets.map(({ id }) => id)).size === buckets.length, 'a bucket id is in the map twice');
   assert(new Set(live.map(({ name }) => name)).size === live.length, 'two buckets have one name');
   for (const { name, mode, merging } of buckets) {
-    assert((mode === 'leaderless') === (merging !== undefined), () => `bucket ${name} is half leaderless`);
+    assert(
+      (mode === 'leaderless') === (merging !== undefined),
+      () => `bucket ${name} has a mode that contradicts its merge settings`,
+    );
   }
-  for (const { id } of live) assert(!removed.has(id), () => `bucket ${id} was removed, and is there`);
+  for (const { id } of live) assert(!removed.has(id), () => `bucket ${id} is both removed and live`);
 }

@@ -54,7 +54,11 @@ export function decodeSavedMap(bytes: Buffer): ClusterMap {
   try {
     return withWholeBuckets(JSON.parse(gunzipSync(bytes).toString()) as ClusterMap);
   } catch (cause) {
-    throw new RingraftError('CORRUPT', 'the saved cluster map does not read', { cause });
+    throw new RingraftError(
+      'CORRUPT',
+      'the cluster map in the data directory is damaged. Start the node with an empty directory if other nodes have its data',
+      { cause },
+    );
   }
 }
 

@@ -7,7 +7,9 @@
  * 2. The changes of one keeper have consecutive epochs. After a write fails with an unknown outcome, the keeper accepts
  *    no more changes.
  */
+
 import { type Clock, type Random, RingraftError, supports } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
 import { type ClusterMap, generationOf, levelOf, type MapChange, type MapRecovery } from '../../protocol/wire/index.js';
 import type { SystemShard } from '../multiraft/index.js';
 import { drawIdentities } from './identities.js';
@@ -70,7 +72,7 @@ export class MapKeeper {
     const map: ClusterMap = { ...founding, ...founded, epoch: 1 };
     checkMap(map);
     const { nodes, shards } = map;
-    const summary = `${shards.length} shards of ${map.replication} replicas on ${nodes.map(({ id }) => id).join(', ')}`;
+    const summary = `${counted(shards.length, 'shard')} of ${counted(map.replication, 'replica')} on ${nodes.map(({ id }) => id).join(', ')}`;
     const change: MapChange = { epoch: 1, atMs: clock.wallMs(), kind: 'founded', summary };
     const portions = foundingRecords(map, change, shardsPerChange, [...records.keys()]);
     for (const portion of portions) await system.write(portion, term);

@@ -95,7 +95,11 @@ const parse = <T>(key: string, text: string): T => {
   try {
     return JSON.parse(text) as T;
   } catch (cause) {
-    throw new RingraftError('CORRUPT', `record ${key} of the system shard is not JSON`, { cause });
+    throw new RingraftError(
+      'CORRUPT',
+      `the cluster map is damaged: record ${key} of the system shard is not valid JSON`,
+      { cause },
+    );
   }
 };
 
@@ -108,11 +112,15 @@ export function mapOfRecords(records: ReadonlyMap<string, string>): ClusterMap |
   if (text === undefined) return undefined;
   const { formatVersion: version, ...cluster } = parse<ClusterRecord>(clusterKey, text);
   if (version !== formatVersion) {
-    throw new RingraftError('CORRUPT', `the system shard has format ${version}, this node reads ${formatVersion}`);
+    throw new RingraftError(
+      'CORRUPT',
+      `the system shard has format ${version}, but this kvd supports only ${formatVersion}: upgrade kvd`,
+    );
   }
   const shards = all<MapShard>(records, shardPrefix);
   const system = shards.find(({ id }) => id === systemShardId);
-  if (system === undefined) throw new RingraftError('CORRUPT', 'the system shard has no record of itself');
+  if (system === undefined)
+    throw new RingraftError('CORRUPT', 'the cluster map is damaged: the record of the system shard is missing');
   return {
     ...withWholeBuckets(cluster),
     system,

@@ -83,7 +83,7 @@ const eventualShards = ({ shards, settings }: ClusterMap): number => Math.max(sh
 export function shardOverflow(shards: number, maxPayloadBytes: number): RingraftError | undefined {
   const neededBytes = (shards * tokenBytesPerShard) / maxTokenShare;
   if (neededBytes <= maxPayloadBytes) return undefined;
-  const message = `watches of ${shards} shards need a max_payload of ${neededBytes} bytes, and this NATS server has ${maxPayloadBytes}`;
+  const message = `watches of ${shards} shards need a max_payload of ${neededBytes} bytes, but this NATS server has ${maxPayloadBytes}: raise max_payload`;
   return new RingraftError('TOO_LARGE', message, { fields: { bytes: neededBytes, limitBytes: maxPayloadBytes } });
 }
 
@@ -110,7 +110,7 @@ export function mapOverflow(
   if (bytes <= limitBytes || addedBytes <= 0) return undefined;
   const why = hasParts
     ? `its limit is ${limitBytes}: remove buckets or indexes`
-    : `a message of this NATS server has room for ${limitBytes}: raise its max_payload, remove buckets or indexes, or upgrade to feature level ${levelFor('largeMaps')}`;
+    : `this NATS server allows only ${limitBytes}: raise its max_payload, remove buckets or indexes, or upgrade to feature level ${levelFor('largeMaps')}`;
   const message = `the cluster map would take ${bytes} bytes, and ${why}`;
   return new RingraftError('TOO_LARGE', message, { fields: { bytes, limitBytes } });
 }

@@ -129,7 +129,7 @@ export class MoveWatch {
       return stuckOn(faulty, faulty.map(faultAt).join(', '), faultyMs >= withdrawAfterFaultMs);
     const stalledMs = progress.stalledMs(nowMs);
     if (stalledMs < stuckAfterStallMs) return undefined;
-    if (missing.length === 0) return { reason: 'the shard cannot complete the change of its voters', targets: [] };
+    if (missing.length === 0) return { reason: 'the shard cannot complete its Raft membership change', targets: [] };
     const isOverdue = stalledMs >= withdrawAfterStallMs * 2 ** this.withdrawalsOf(shard.id);
     return stuckOn(missing, describeStall(progress, missing.join(', ')), isOverdue);
   }

@@ -102,7 +102,7 @@ export class RecoveryAgent {
         await this.enter(this.checked(request.map));
         return { done: true };
       default:
-        return assertNever(request, 'step of a recovery');
+        return assertNever(request, 'recovery step');
     }
   }
 
@@ -118,7 +118,10 @@ export class RecoveryAgent {
       checkMap(logged);
       return logged;
     } catch (error) {
-      this.parts.logger.warn({ error: String(error) }, 'the replica of the system shard has no readable map');
+      this.parts.logger.warn(
+        { error: String(error) },
+        'the replica of the system shard has no readable map: the recovery uses the saved map of this node',
+      );
       return own;
     }
   }
@@ -140,10 +143,17 @@ export class RecoveryAgent {
 
   private freeze(attempt: string | undefined, generation: number): void {
     const { host, logger, nodeId, incarnation } = this.parts;
-    if (attempt === undefined) throw new RingraftError('BAD_REQUEST', 'a freeze names its attempt');
+    if (attempt === undefined) throw new RingraftError('BAD_REQUEST', 'a freeze request requires an attempt id');
     if (generation !== generationOf(this.map))
-      throw new RingraftError('CONFLICT', `${nodeId} has generation ${generationOf(this.map)}, not ${generation}`);
-    if (this.attempts.length === 0) logger.warn({}, 'frozen for a forced recovery');
+      throw new RingraftError(
+        'CONFLICT',
+        `${nodeId} is at recovery generation ${generationOf(this.map)}, not ${generation}. Run the recovery again`,
+      );
+    if (this.attempts.length === 0)
+      logger.warn(
+        {},
+        'a forced recovery (`kvctl cluster recover`) has begun: this node serves no requests until it ends',
+      );
     host.freeze();
     if (!this.attempts.includes(attempt)) this.attempts.push(attempt);
     this.checkFrozen(attempt, incarnation);
@@ -163,10 +173,13 @@ export class RecoveryAgent {
   private checkFrozen(attempt: string, incarnation: number): void {
     const { clock, logger, nodeId } = this.parts;
     if (this.attempts.length === 0 || this.attempts.at(-1) !== attempt || incarnation !== this.parts.incarnation)
-      throw new RingraftError('CONFLICT', `${nodeId} has restarted, or another recovery has begun`);
+      throw new RingraftError(
+        'CONFLICT',
+        `${nodeId} has restarted, or another recovery has begun. Run the recovery again`,
+      );
     this.thaw?.cancel();
     this.thaw = clock.after(maxFrozenMs, () => {
-      logger.warn({}, 'the forced recovery stalled: restarting without it');
+      logger.warn({}, 'the forced recovery stalled: restarting without it. Run `kvctl cluster recover` again');
       this.restart();
     });
   }
@@ -179,10 +192,14 @@ export class RecoveryAgent {
         whole.cluster === this.map.cluster &&
         !this.parts.host.maps.isForeign(whole) &&
         levelOf(whole) <= newestFeatureLevel;
-      assert(isOwn && mayEnter(this.parts.nodeId, this.map, whole), 'the map is of the next generation');
+      assert(isOwn && mayEnter(this.parts.nodeId, this.map, whole), 'the map must be of the next generation');
       return whole;
     } catch (cause) {
-      throw new RingraftError('BAD_REQUEST', 'the map does not follow from the one of this node', { cause });
+      throw new RingraftError(
+        'BAD_REQUEST',
+        'the recovered cluster map does not match the map of this node. Run the recovery again',
+        { cause },
+      );
     }
   }
 

@@ -1,5 +1,7 @@
 /** Validates a change of the replication factor. Pure. */
+
 import { RingraftError } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { receivers } from './planning.js';
 
@@ -10,10 +12,10 @@ export const replicaCounts: readonly unknown[] = [1, 3, 5];
 export function checkReplication(map: ClusterMap, replication: number): void {
   if (replication === map.replication) return;
   const refusal = (reason: string): RingraftError =>
-    new RingraftError('BAD_REQUEST', `replication stays ${map.replication}: ${reason}`);
+    new RingraftError('BAD_REQUEST', `cannot change the replication factor to ${replication}: ${reason}`);
   const up = receivers(map).length;
   if (up < replication) {
-    throw refusal(`${replication} replicas need as many nodes that are up, there are ${up}. Add nodes first`);
+    throw refusal(`the cluster has only ${counted(up, 'node')} up. Add nodes first`);
   }
   for (const { name, merging, isRemoved } of map.buckets) {
     if (isRemoved || merging === undefined) continue;
@@ -22,13 +24,13 @@ export function checkReplication(map: ClusterMap, replication: number): void {
     // A cluster with one replica is exempt, because its quorums cannot be raised beforehand.
     if (merging.isStrict && map.replication > 1 && asked > map.replication && asked <= replication) {
       throw refusal(
-        `strict bucket ${name} writes to ${writeQuorum} nodes and reads from ${readQuorum}, so among ${replication} a read could miss a write. ` +
+        `strict bucket ${name} has write quorum ${writeQuorum} and read quorum ${readQuorum}, so a read could miss a write. ` +
           'Raise its quorums first, with kvctl bucket config',
       );
     }
     if (Math.max(writeQuorum, readQuorum) <= replication) continue;
     throw refusal(
-      `leaderless bucket ${name} writes to ${writeQuorum} nodes and reads from ${readQuorum}, and a key would be on ${replication}. ` +
+      `leaderless bucket ${name} has write quorum ${writeQuorum} and read quorum ${readQuorum}, and neither may exceed the factor. ` +
         'Lower its quorums first, with kvctl bucket config',
     );
   }

@@ -54,7 +54,7 @@ export function checkNoMirror(map: ClusterMap): void {
   if (mirror === undefined) return;
   throw new RingraftError(
     'CONFLICT',
-    `no shard is split while bucket ${mirror.name} is a mirror: promote or remove it first, or upgrade to feature level ${levelFor('mirrorSplits')}`,
+    `cannot split shards while bucket ${mirror.name} is a mirror: promote or remove it first, or upgrade to feature level ${levelFor('mirrorSplits')}`,
     { happened: 'no' },
   );
 }
@@ -75,21 +75,23 @@ function draftOf(map: ClusterMap, cuts: readonly Cut[]): ChangeDraft | undefined
 
 /** Splits a shard by admin command. Returns undefined if it was already split at that position. */
 export function split(map: ClusterMap, id: number, at: number): ChangeDraft | undefined {
-  if (id === systemShardId) throw bad('the system shard has no arc, and is not split');
+  if (id === systemShardId) throw bad('the system shard (shard 0) cannot be split');
   const shard = shardOf(map, id);
   if (map.shards.some(({ split, arcStart }) => split?.from === id && arcStart === at)) return undefined;
   checkSplitLevel(map);
-  if (map.shards.length >= maxShardCount) throw bad(`a cluster has at most ${maxShardCount} shards`);
+  if (map.shards.length >= maxShardCount)
+    throw bad(`cannot split: the cluster already has the maximum of ${maxShardCount} shards`);
   const [first, last] = [shard.arcStart + minWidth, shard.arcEnd - minWidth];
-  if (first > last) throw bad(`shard ${id} is too narrow: each half needs ${minWidth} positions of the ring`);
+  if (first > last) throw bad(`shard ${id} is too small to split: each half needs ${minWidth} positions of the ring`);
   if (at < first || at > last)
     throw bad(
-      `shard ${id} can be split at ${positionText(first)} to ${positionText(last)}, not at ${positionText(at)}`,
+      `shard ${id} can only be split at a ring position from ${positionText(first)} to ${positionText(last)}, not at ${positionText(at)}`,
     );
   checkNoMirror(map);
-  if (isMoving(shard)) throw new RingraftError('BUSY', `shard ${id} is being moved: split it when that is done`);
-  if (splittingShards(map).has(shard.id)) throw new RingraftError('BUSY', `shard ${id} is being split already`);
-  return draftOf(map, [{ shard, at, why: 'by order' }]);
+  if (isMoving(shard)) throw new RingraftError('BUSY', `shard ${id} is being moved. Retry when the move has finished`);
+  if (splittingShards(map).has(shard.id))
+    throw new RingraftError('BUSY', `shard ${id} is already being split. Retry when that split has finished`);
+  return draftOf(map, [{ shard, at, why: 'on request' }]);
 }
 
 /** Completes the splits whose new shard has a leader that has reported. */
@@ -99,7 +101,7 @@ export function splitsDone(map: ClusterMap, reports: ReadonlyMap<ShardId, ShardR
     .slice(0, shardsPerChange);
   if (led.length === 0) return undefined;
   const shards = led.map(({ isSplitting: _, ...shard }) => shard);
-  return { kind: 'splitDone', summary: led.map(({ id }) => `shard ${id} is led`).join('; '), shards };
+  return { kind: 'splitDone', summary: led.map(({ id }) => `shard ${id} has a leader`).join('; '), shards };
 }
 
 /** Selects the wanted splits that can start now, within the limits on concurrent splits and on shards. */
@@ -130,7 +132,7 @@ export function growthSplits(map: ClusterMap): ChangeDraft | undefined {
     map,
     takeCuts(
       map,
-      wide.map((shard) => ({ shard, why: `towards ${minShards} shards` })),
+      wide.map((shard) => ({ shard, why: `to reach ${minShards} shards` })),
       minShards,
     ),
   );

@@ -1,5 +1,7 @@
 /** Builds the cluster status view that the manager shows to operators. */
+
 import { type NodeId, supports } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
 import {
   allShards,
   type ClusterMap,
@@ -71,8 +73,7 @@ function whyUnmovable(node: NodeId, map: ClusterMap, watch: NodeWatch): string |
   }
   const isStuck = (homes: readonly NodeId[]): boolean =>
     homes.includes(node) && 2 * homes.filter(isAlive).length <= homes.length;
-  if (map.shards.map(replicaNodesOf).some(isStuck))
-    return 'its replicas cannot be moved where their shard has no majority';
+  if (map.shards.map(replicaNodesOf).some(isStuck)) return 'its replicas in shards without a majority cannot be moved';
   return undefined;
 }
 
@@ -93,8 +94,8 @@ function problemsOf(map: ClusterMap, nodes: readonly NodeView[]): readonly strin
   const stranded = allShards(map).filter((shard) => isStranded(shard, upIds)).length;
   if (stranded > 0 && up.length < map.replication) {
     problems.push(
-      `${stranded} shards have a replica on a node that is gone or going, and nowhere to move it: ` +
-        `${map.replication} replicas need as many nodes that are up, there are ${up.length}`,
+      `cannot move the replicas of ${counted(stranded, 'shard')} off nodes that are down or draining: ` +
+        `the replication factor is ${map.replication}, with only ${counted(up.length, 'node')} up. Start or add a node`,
     );
   }
   return [...problems, ...nodes.flatMap(({ absence }) => absence?.problem ?? [])];

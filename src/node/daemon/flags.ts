@@ -41,29 +41,29 @@ export const daemonUsage = `kvd - one node of a Ringraft cluster
 Usage: kvd --node ID [options]
        kvd --join --cluster NAME --node ID [--zone ZONE] [--host HOST] [--region REGION] [--weight W] [options]
 
-  --node ID           which node of the configuration this is (or KVD_NODE); with --join any name not yet used
+  --node ID           this node's id in the configuration (or KVD_NODE); with --join, any unused name
   --join              join an existing cluster; needs its name and NATS, but no configuration file
   --cluster NAME      name of the cluster to join (or KVD_CLUSTER)
   --zone ZONE         this node's zone; replicas are spread over zones           [default: default]
-  --host HOST         the machine that it shares with other nodes                [default: one of its own]
+  --host HOST         the machine that it shares with other nodes                [default: not shared]
   --region REGION     the data centre that its zone is in                        [default: none]
   --weight W          share of replicas in proportion to other nodes             [default: 1]
   --config FILE       configuration file            [default: cluster.config.json, or KVD_CONFIG; none with --join]
   --nats URL[,URL]    NATS servers, instead of those in the file (or NATS_URL)
   --data DIRECTORY    this node's own data directory [default: <dataDirectory>/<node id>]
-  --replace-cluster ID[,ID]  ignores the nodes of a lost cluster with this id, to bootstrap anew beside them
-  --processes N       runs N nodes on this machine: ID, ID-p2 and so on; \`cores\`: one per core    [default: 1]
-  --memory SIZE       limits the memory of all of them together, e.g. 512MiB; beyond it writes get BUSY
-  --set PATH=VALUE    one setting, e.g. raft.leaseMs=100 (repeatable)
-  --http ADDRESS      serves /metrics, /livez and /readyz there: 9100, or 0.0.0.0:9100 (or KVD_HTTP)
+  --replace-cluster ID[,ID]  bootstrap a new cluster even if nodes of the lost cluster with this id still run
+  --processes N       run N nodes on this machine: ID, ID-p2 and so on; \`cores\`: one per core     [default: 1]
+  --memory SIZE       memory limit for all processes together, e.g. 512MiB; near it, writes fail with BUSY
+  --set PATH=VALUE    override a setting of the configuration, e.g. raft.leaseMs=100 (repeatable)
+  --http ADDRESS      serve /metrics, /livez and /readyz at this address, e.g. 9100 or 0.0.0.0:9100 (or KVD_HTTP)
   --log-level LEVEL   debug, info, warn or error
   --log-format FORMAT pretty or json                [default: pretty on a terminal]
-  --faults FILE       for test clusters: injects the faults that FILE lists, and confirms them in FILE.seen
+  --faults FILE       for test clusters: inject the faults that FILE lists, and confirm them in FILE.seen
   --version, --help
 
-${maxLevelVariable}=N: supports no feature level above N. 1 keeps a rollback to release 0.1 possible.
-SIGTERM or Ctrl-C: transfers leaderships, answers requests in flight, stops. A second one stops at once.
-Exit codes: 0 stopped as asked, 1 error, 2 usage or configuration, 3 the data directory is taken, or the node's name.
+${maxLevelVariable}=N limits the node to feature level N. 1 keeps a rollback to release 0.1 possible.
+On SIGTERM or Ctrl-C, kvd transfers its leaderships, finishes its requests and stops. A second signal stops it at once.
+Exit codes: 0 normal stop, 1 error, 2 invalid usage or configuration, 3 data directory or node name in use.
 `;
 
 /** Throws CONFIG with a one-line message for the user. */
@@ -76,17 +76,17 @@ export function parseDaemonFlags(
   if (values.version) return 'version';
   const node = values.node ?? env.KVD_NODE;
   if (node === undefined)
-    throw new RingraftError('CONFIG', '--node is missing: which node of the configuration is this?');
+    throw new RingraftError('CONFIG', '--node is required: give the id of this node, such as --node n1');
   const join = values.join === true ? joinFlags(values, env) : undefined;
   const idle = (['cluster', 'zone', 'host', 'region', 'weight'] as const).find((name) => values[name] !== undefined);
   if (join === undefined && idle !== undefined)
     throw new RingraftError(
       'CONFIG',
-      `--${idle} goes with --join; without it the configuration says what this node is`,
+      `--${idle} requires --join. For a founding node, set it in the configuration file`,
     );
   const logFormat = values['log-format'];
   if (logFormat !== undefined && logFormat !== 'pretty' && logFormat !== 'json') {
-    throw new RingraftError('CONFIG', `--log-format is pretty or json, not ${logFormat}`);
+    throw new RingraftError('CONFIG', `--log-format must be pretty or json, not ${logFormat}`);
   }
   return {
     config: values.config ?? env.KVD_CONFIG,
@@ -123,9 +123,9 @@ function joinFlags(
 ): JoinFlags {
   const cluster = values.cluster ?? env.KVD_CLUSTER;
   if (cluster === undefined)
-    throw new RingraftError('CONFIG', '--join needs --cluster: the name of the cluster to join');
+    throw new RingraftError('CONFIG', '--join requires --cluster, the name of the cluster to join');
   const weight = Number(values.weight ?? '1');
-  if (!(weight > 0)) throw new RingraftError('CONFIG', `--weight is a number above 0, not ${values.weight}`);
+  if (!(weight > 0)) throw new RingraftError('CONFIG', `--weight must be a number above 0, not ${values.weight}`);
   const { zone = 'default', host, region } = values;
   return {
     cluster,

@@ -22,7 +22,7 @@ export type FullDiskEngineParts = {
    * look dead.
    */
   readonly isDamaged?: boolean;
-  /** Restarts the node to reopen the engine, after it has run out of space and space is available again. */
+  /** Restarts the node to reopen the storage engine, after it has run out of space and space is available again. */
   readonly beginAnew: () => void;
 };
 
@@ -63,7 +63,11 @@ export function withFullDiskHandling(engine: Engine, parts: FullDiskEngineParts)
     if (apart?.hasRunOutOfSpace() === true) waiting.isBroken = true;
     if (waiting.hasStoppedWaiting) stopLooking();
     if (!waiting.isBroken || waiting.hasStoppedWaiting) return;
-    if (!wasBroken) logger.error({}, 'the engine found the disk full: its writes wait in the log, reads continue');
+    if (!wasBroken)
+      logger.error(
+        {},
+        'the storage engine found the disk full: its writes wait in the log, and reads continue. Free disk space',
+      );
     wasBroken = true;
     if (isReopening) return;
     isReopening = true;
@@ -82,7 +86,7 @@ export function withFullDiskHandling(engine: Engine, parts: FullDiskEngineParts)
     if (!canClose || waiting.hasStoppedWaiting) return;
     stopLooking();
     const reason = diskSpace.isFull ? 'the delete reserve has free space' : 'the disk has free space again';
-    logger.warn({}, `${reason}: restarting briefly to reopen the engine`);
+    logger.warn({}, `${reason}: restarting briefly to reopen the storage engine`);
     beginAnew();
   };
   const stopLooking = diskSpace.onLook(look);

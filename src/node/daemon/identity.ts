@@ -99,7 +99,7 @@ export async function claimDataDirectory(
   if (!Number.isSafeInteger(formatVersion) || formatVersion < firstFeatureLevel || formatVersion > newestFeatureLevel) {
     throw new RingraftError(
       'CORRUPT',
-      `${directory} has data format ${formatVersion}, this kvd reads ${firstFeatureLevel} to ${newestFeatureLevel}`,
+      `${directory} has data format ${formatVersion}, but this kvd reads only ${firstFeatureLevel} to ${newestFeatureLevel}: upgrade kvd`,
     );
   }
   if (nodeId !== identity.nodeId || cluster !== identity.cluster) {
@@ -135,7 +135,11 @@ function parse(path: string, text: string): IdentityRecord {
   try {
     return JSON.parse(text) as IdentityRecord;
   } catch (cause) {
-    throw new RingraftError('CORRUPT', `${path} is not readable as JSON`, { cause });
+    throw new RingraftError(
+      'CORRUPT',
+      `${path} is not valid JSON. Restore the file, or start the node with an empty directory if other nodes have its data`,
+      { cause },
+    );
   }
 }
 

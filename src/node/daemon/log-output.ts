@@ -2,8 +2,10 @@
  * Writes the lines of the node's log. A line that cannot be written, because the disk is full or the pipe is no longer
  * read, is dropped and counted. The node keeps running.
  */
+
 import { writeSync } from 'node:fs';
 import { messageOf } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
 
 /** Returns the number of bytes written. */
 export type WriteSome = (bytes: Buffer) => number;
@@ -28,7 +30,8 @@ export class LogOutput {
   /** `line` ends with a line break. */
   write(line: string): void {
     const begin = this.isTorn ? '\n' : '';
-    const missing = this.lost === 0 ? '' : `${this.lost} lines of this log could not be written: ${this.lastError}\n`;
+    const missing =
+      this.lost === 0 ? '' : `${counted(this.lost, 'line')} of this log could not be written: ${this.lastError}\n`;
     if (this.tryTo(Buffer.from(begin + missing + line))) this.lost = 0;
     else this.lost++;
   }

@@ -32,7 +32,7 @@ function statedBytes(env: Environment): number | undefined {
   try {
     return parseSize(text);
   } catch (cause) {
-    throw new RingraftError('CONFIG', `${availableMemoryVariable} is a size such as 4GiB, not ${text}`, { cause });
+    throw new RingraftError('CONFIG', `${availableMemoryVariable} must be a size such as 4GiB, not ${text}`, { cause });
   }
 }
 

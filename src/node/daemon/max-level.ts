@@ -12,13 +12,13 @@ export function maxLevelOf(env: Readonly<Record<string, string | undefined>>): n
   if (/^[1-9]\d*$/.test(text) && Number(text) <= newestFeatureLevel) return Number(text);
   throw new RingraftError(
     'CONFIG',
-    `${maxLevelVariable} is a feature level from 1 to ${newestFeatureLevel}, not ${text}`,
+    `${maxLevelVariable} must be a feature level from 1 to ${newestFeatureLevel}, not ${text}`,
   );
 }
 
 /** Throws CONFIG if the data directory is already above the limit. */
 export function checkMaxLevel(maxLevel: number, directoryLevel: number): void {
   if (directoryLevel <= maxLevel) return;
-  const found = `the data directory has feature level ${directoryLevel}, and a level never falls`;
+  const found = `the data directory has feature level ${directoryLevel}, which cannot be lowered`;
   throw new RingraftError('CONFIG', `${maxLevelVariable} is ${maxLevel}, but ${found}: remove the variable`);
 }

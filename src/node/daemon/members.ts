@@ -43,7 +43,9 @@ export async function membersOf(
   const own = config.nodes.find(({ id }) => id === flags.node);
   if (own === undefined) {
     const known = config.nodes.map(({ id }) => id).join(', ');
-    throw refusal(`--node ${flags.node}: the configuration names ${known}; with --join it can be any name`);
+    throw refusal(
+      `node ${flags.node} is not in the configuration, which lists ${known}. Use one of these, or add a new node with --join`,
+    );
   }
   const processes = config.processes === 'cores' ? cores : config.processes;
   // `--data` may be the root of a volume, so siblings go inside it, not beside it.
@@ -51,22 +53,25 @@ export async function membersOf(
   const marked = await markedNumbers(root, own.id);
   const asked = Array.from({ length: processes - 1 }, (_, at) => at + 2);
   const numbers = [...asked, ...marked.filter((number) => number > processes)];
-  if (numbers.length > 0 && flags.faults !== undefined) throw refusal('--faults is for a single process');
+  if (numbers.length > 0 && flags.faults !== undefined)
+    throw refusal('--faults cannot be used with more than one process');
   const memoryBytes = shareOfMemory(config, 1 + numbers.length);
   const first = { nodeId: own.id, host: own.host ?? own.id };
   const siblings = numbers.map((number): Member => {
     const nodeId = `${own.id}-p${number}`;
     if (!isNodeId(nodeId))
-      throw refusal(`processes: ${nodeId} is too long for the name of a node, which has 63 characters at most`);
+      throw refusal(`processes: the node id ${nodeId} would exceed 63 characters. Use a shorter --node`);
     const named = config.nodes.find(({ id }) => id === nodeId);
     const member = { nodeId, directory: join(root, nodeId), first, memoryBytes };
     if (named === undefined)
       return { ...member, role: number > processes ? 'leaving' : marked.includes(number) ? 'joined' : 'new' };
     if (number > processes)
-      throw refusal(`processes: ${nodeId} would leave the cluster; take it out of the configuration's nodes first`);
+      throw refusal(
+        `processes: with fewer processes, ${nodeId} would leave the cluster. Remove it from "nodes" in the configuration first`,
+      );
     if (named.host === undefined || named.host !== own.host)
       throw refusal(
-        `processes: the configuration names ${nodeId}; give it and ${own.id} the same host, if it is a process of this machine`,
+        `processes: ${nodeId} is also a node in the configuration. If it runs on this machine, give it the same "host" as ${own.id}`,
       );
     return { ...member, role: 'founding' };
   });

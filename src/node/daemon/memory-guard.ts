@@ -149,9 +149,9 @@ export class MemoryGuard implements MemoryAdmission {
     if (fits && this.pressure === 'roomy') return undefined;
     this.refusals++;
     if (this.pressure === 'roomy')
-      return `nothing was written: writes of ${formatBytes(inflightBytes)} are in flight on this node, all that its memory allows`;
+      return `nothing was written: the node has ${formatBytes(inflightBytes)} of writes in flight, the maximum for its memory limit. Retry later`;
     this.warn();
-    return `nothing was written: the node is at the bound of its memory, ${formatBytes(boundBytes)}`;
+    return `nothing was written: the node is at its memory limit of ${formatBytes(boundBytes)}. Retry later, or raise the limit`;
   }
 
   takesEntries(entries: readonly { readonly data: Uint8Array }[]): boolean {
@@ -229,6 +229,9 @@ export class MemoryGuard implements MemoryAdmission {
       heldBytes: gauge.heldBytes(),
       ...this.backlog?.engine.memoryUse?.(),
     };
-    logger.warn(fields, 'memory is at its limit: writes get BUSY until usage falls');
+    logger.warn(
+      fields,
+      'memory is at its limit: writes get BUSY until usage falls. If this lasts, raise --memory or add nodes',
+    );
   }
 }

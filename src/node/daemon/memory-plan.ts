@@ -98,7 +98,7 @@ export function shareOfMemory(
   if (memory >= minBytes) return Math.floor((memory - ownBytes) / nodes);
   const who = nodes === 1 ? 'a node' : `${nodes} processes`;
   const cache = neededBytes > minNodeBytes ? ` with engine.cacheBytes of ${formatSize(cacheBytes)}` : '';
-  const message = `memory: ${formatSize(memory)} is too little for ${who}${cache}; the least is ${formatSize(minBytes)}`;
+  const message = `memory: ${formatSize(memory)} is too little for ${who}${cache}; the minimum is ${formatSize(minBytes)}`;
   throw new RingraftError('CONFIG', message);
 }
 
@@ -115,10 +115,10 @@ function cachePlan(wantedBytes: number, machine: MachineMemory): Pick<MemoryPlan
   const store = { cacheBytes, orderBytes, policyBytes: orderBytes };
   if (cacheBytes === wantedBytes) return { store };
   const limit =
-    cacheBytes === halfBytes ? "half of this node's share of the machine's memory" : 'the maximum of one node';
+    cacheBytes === halfBytes ? "half of this node's share of the machine's memory" : 'the maximum for one node';
   return {
     store,
-    warning: `the value cache has ${formatBytes(cacheBytes)}, not ${formatBytes(wantedBytes)}: that is ${limit}`,
+    warning: `the value cache is reduced from ${formatBytes(wantedBytes)} to ${formatBytes(cacheBytes)}, which is ${limit}. Lower engine.cacheBytes to avoid this warning`,
   };
 }
 

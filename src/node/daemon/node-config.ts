@@ -20,5 +20,8 @@ export function configFrom(flags: DaemonFlags, env: Readonly<Record<string, stri
 /** Like `configFrom`, for a running node. It refuses a pipe, because reading one again could block the node for good. */
 export function rereadConfig(flags: DaemonFlags, env: Readonly<Record<string, string | undefined>>): ClusterConfig {
   if (flags.config === undefined || statSync(flags.config).isFile()) return configFrom(flags, env);
-  throw new RingraftError('CONFIG', `${flags.config} is not a regular file`);
+  throw new RingraftError(
+    'CONFIG',
+    `cannot reload ${flags.config}: it is not a regular file. Restart the node instead`,
+  );
 }

@@ -88,7 +88,7 @@ async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
   const engine = engineAt(place.path);
   const writer = await writtenBy(place.path);
   if (writer !== undefined && writer !== engine.name) {
-    const message = `${place.path} was written by engine ${writer}, the configuration says ${engine.name}: put back engine.type`;
+    const message = `${place.path} was written by engine ${writer}, but the configuration selects ${engine.name}: set engine.type to ${writer}`;
     throw new RingraftError('CONFIG', message);
   }
   const earlyCrashes = await place.beginIncarnation();
@@ -103,12 +103,16 @@ async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
   }
   if (await place.isRenewing()) {
     await engine.close();
-    throw new RingraftError('LOCKED', `${place.path} is being renewed by another process`);
+    throw new RingraftError(
+      'LOCKED',
+      `${place.path} is being rebuilt by another process. Wait for that process, or stop it`,
+    );
   }
   const problems = [await place.askedFor(), ...(await wrongTables(engine))].filter((each) => each !== undefined);
   if (problems.length === 0 && earlyCrashes >= maxEarlyCrashes) {
     const damaged = await unreadableRanges(engine, () => {});
-    if (damaged.length > 0) problems.push(`the node ended ${earlyCrashes} times, and blocks of its files do not read`);
+    if (damaged.length > 0)
+      problems.push(`the node crashed ${earlyCrashes} times, and its files have unreadable blocks`);
   }
   // The value files are checked last, because their check reads the LSM tree.
   if (problems.length === 0) append(problems, (await engine.apart?.check()) ?? []);
@@ -119,7 +123,7 @@ async function renew(parts: StateParts, old: Engine | undefined, damage: string)
   const { place, logger, engineAt, stopping } = parts;
   const obstacle = await obstacleTo(parts, old);
   if (obstacle !== undefined) return asItIs(parts, old, damage, obstacle);
-  logger.warn({ damage }, 'the state is damaged: copying the readable data to a new engine');
+  logger.warn({ damage }, 'the state is damaged: rebuilding it from the readable data');
   let leftOut: ReadonlyMap<ShardId, string> | undefined;
   try {
     leftOut = await build(parts, old);
@@ -136,8 +140,8 @@ async function renew(parts: StateParts, old: Engine | undefined, damage: string)
   const replaced = leftOut === undefined ? 'all' : [...leftOut.keys()];
   const outcome =
     replaced.length === 0
-      ? 'the state is renewed with no data missing; the old files are kept'
-      : 'the state is renewed: these shards are restored from the log or from other nodes; the old files are kept';
+      ? 'the state was rebuilt with no data missing; the old files are kept'
+      : 'the state was rebuilt: these shards are restored from the log or from other nodes; the old files are kept';
   logger.warn({ damage, replaced, kept: place.damaged }, outcome);
   const engine = engineAt(place.path);
   await engine.open();
@@ -149,12 +153,12 @@ async function renew(parts: StateParts, old: Engine | undefined, damage: string)
 /** Returns why the state must not be renewed, if there is a reason. */
 async function obstacleTo({ logFacts, freeBytes }: StateParts, old: Engine | undefined): Promise<string | undefined> {
   const { hasReplicas, soleReplicas } = await logFacts();
-  if (!hasReplicas) return 'the log does not tell which replicas were here';
+  if (!hasReplicas) return 'the log does not record which replicas this node had';
   if (soleReplicas.length > 0) return 'no other node has a replica of its shards';
   const bytesApart = old?.apart?.figures().bytes ?? 0;
   const wanted = (old?.tables() ?? []).reduce((sum, { bytes }) => sum + bytes, spareBytes + bytesApart);
   const free = await freeBytes();
-  return free < wanted ? `a new one needs ${wanted} bytes on the disk, and ${free} are free` : undefined;
+  return free < wanted ? `a rebuild needs ${wanted} bytes of disk space, and ${free} are free` : undefined;
 }
 
 /**
@@ -202,12 +206,12 @@ function asItIs(
   if (engine === undefined) {
     throw new RingraftError(
       'CORRUPT',
-      `${damage}. It is not renewed: ${obstacle}. Nothing was changed; put back ${place.path} from a copy, or see docs/operations.md`,
+      `${damage}. The state cannot be rebuilt: ${obstacle}. Nothing was changed; restore ${place.path} from a copy, or see docs/operations.md`,
     );
   }
   logger.error(
     { damage, obstacle },
-    'the state is damaged and cannot be renewed: serving the data that is still readable',
+    'the state is damaged and cannot be rebuilt: serving the data that is still readable. See "A damaged state" in docs/operations.md',
   );
   return { engine, isDamaged: true, lostState: () => undefined };
 }

@@ -52,7 +52,7 @@ const nodeIn = (map: ClusterMap | undefined, nodeId: string): MapNode | undefine
 
 async function mapFrom(manager: ManagerClient): Promise<ClusterMap> {
   const answer = await manager.manage({ op: 'map' });
-  assert('map' in answer, 'who asks for the map gets one, or an error');
+  assert('map' in answer, 'the response to a map request must contain a map');
   return answer.map;
 }
 
@@ -101,10 +101,10 @@ export class Sibling {
       if ((await this.until('leave', (manager) => this.leave(manager))) === undefined) return;
       await this.marks.clear('sibling');
       await this.marks.clear('leaving');
-      logger.info({ directory }, 'has left the cluster: its directory can be deleted');
+      logger.info({ directory }, 'this node has left the cluster: its directory can be deleted');
       onLeft();
     } else if (await this.marks.has('leaving')) {
-      const answer = await this.until('take part again', (manager) => manager.manage({ op: 'recommission', node }));
+      const answer = await this.until('rejoin', (manager) => manager.manage({ op: 'recommission', node }));
       if (answer !== undefined) await this.marks.clear('leaving');
     }
   }
@@ -120,12 +120,12 @@ export class Sibling {
 
   private async firstWithHost(manager: ManagerClient): Promise<MapNode> {
     const { nodeId, first: given } = this.member;
-    assert(given !== undefined, 'a sibling knows the first node');
+    assert(given !== undefined, 'a sibling process must know the first node');
     let map = await mapFrom(manager);
     if (!supports(levelOf(map), 'hostsAndRegions'))
       throw new RingraftError(
         'BUSY',
-        `the cluster has feature level ${levelOf(map)}, and knows of hosts from ${levelFor('hostsAndRegions')} on`,
+        `--processes requires feature level ${levelFor('hostsAndRegions')}, but the cluster is at ${levelOf(map)}: finish upgrading the nodes`,
       );
     if (nodeIn(map, given.nodeId)?.host === undefined) {
       await manager.manage({ op: 'setNode', node: given.nodeId, host: given.host });
@@ -138,7 +138,7 @@ export class Sibling {
     if (namesake === undefined || namesake.host === first.host) return first;
     throw new RingraftError(
       'CONFIG',
-      `processes: the cluster has a node ${nodeId} already, and not on host ${first.host}`,
+      `processes: the cluster already has a node ${nodeId} that is not on host ${first.host}. Decommission it, or use another --node`,
     );
   }
 
@@ -159,7 +159,7 @@ export class Sibling {
         if (clusterIdOf(await mapFrom(manager)) !== (await clusterId()))
           throw new RingraftError(
             'BUSY',
-            "this machine's data directory does not have the id of the cluster that responds",
+            "the cluster that responds does not have the cluster id of this machine's data directory",
           );
         return await attempt(manager);
       } finally {
@@ -171,8 +171,9 @@ export class Sibling {
       clock,
       logger,
       stopping,
-      what: `the cluster to let it ${what}`,
+      what: `the cluster to let this node ${what}`,
       isFinal,
+      isExpected: ({ code }) => code !== 'DENIED',
       pauseMs: retryMs,
     });
   }

@@ -150,7 +150,7 @@ export class Supervisor {
         place.isRefused = false;
         return;
       default:
-        assertNever(word, 'word of a child');
+        assertNever(word, 'message from a child process');
     }
   }
 

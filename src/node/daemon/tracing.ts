@@ -68,7 +68,7 @@ class Variables {
       const [header = '', value = ''] = entry.split(/=(.*)/s);
       if (headerEntry.test(entry) && !strayPercent.test(entry)) headers[header.trim()] = percentDecoded(value.trim());
       else if (entry.trim() !== '')
-        this.logger.warn({}, `${name}: entry ${at + 1} is not name=value with percent encoding`);
+        this.logger.warn({}, `${name}: entry ${at + 1} is ignored: it must be name=value with percent encoding`);
     }
     return headers;
   }

@@ -32,7 +32,10 @@ export async function withValueFiles(
 ): Promise<(path: string) => Engine> {
   const compression = await loadCompression();
   if (compression.compress === undefined)
-    logger.warn({}, 'cannot load Snappy: large compressible values stay in the LSM tree');
+    logger.warn(
+      {},
+      'cannot load Snappy: large compressible values stay in the storage engine instead of value files. No action is required',
+    );
   const maxDescriptors = await descriptorLimit();
   return (path) =>
     new SeparatingEngine({

@@ -77,7 +77,7 @@ export class FaultFile {
       return;
     }
     this.mustWrite = true;
-    this.logger.warn({ faults: this.inForce.all }, 'the faults of this node have changed');
+    this.logger.warn({ faults: this.inForce.all }, 'the injected faults of this node have changed');
   }
 
   private async tell(): Promise<void> {

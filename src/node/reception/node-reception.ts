@@ -219,7 +219,10 @@ export class NodeReception implements Reception {
     }
     if (this.ticks > this.holdsUntilTick) {
       const nodes = silent.map(({ node }) => node);
-      this.parts.logger.info({ nodes }, 'NATS still sends requests to connections that do not respond: outvoting them');
+      this.parts.logger.info(
+        { nodes },
+        'NATS still sends requests to connections that do not respond: adding subscriptions to draw the requests to this node',
+      );
     }
     this.holdsUntilTick = this.ticks + holdTicks;
     this.outvotingWeight = Math.min(Math.max(total, this.outvotingWeight), this.allowedWeight);

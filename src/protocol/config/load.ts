@@ -30,7 +30,7 @@ const ofService = /^KVD_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)$/;
 
 const failure = (source: string, problems: readonly Problem[]): RingraftError => {
   const lines = problems.map(({ path, message }) => `  ${path}: ${message}`);
-  const count = problems.length === 1 ? 'a mistake' : `${problems.length} mistakes`;
+  const count = problems.length === 1 ? 'an error' : `${problems.length} errors`;
   return new RingraftError('CONFIG', `${source} has ${count}:\n${lines.join('\n')}`, { fields: { problems } });
 };
 
@@ -40,7 +40,7 @@ function syntaxProblem(text: string, error: unknown): Problem {
   const column = (before[before.length - 1]?.length ?? 0) + 1;
   // Strip the excerpt that the message may quote. It can span lines, and the position is more useful.
   const what = messageOf(error).replace(/ in JSON.*$|, (\.\.\.)?".*$/s, '');
-  return { path: `line ${line}, column ${column}`, message: `not JSON: ${what}` };
+  return { path: `line ${line}, column ${column}`, message: `invalid JSON: ${what}` };
 }
 
 function readJson(path: string): unknown {
@@ -96,7 +96,8 @@ function applyEnvironment(input: unknown, env: NonNullable<LoadOptions['env']>):
 function applyOverrides(input: unknown, overrides: readonly string[]): void {
   for (const override of overrides) {
     const equals = override.indexOf('=');
-    if (equals < 1) throw new RingraftError('CONFIG', `--set takes path=value, not ${override}`);
+    if (equals < 1)
+      throw new RingraftError('CONFIG', `--set must be PATH=VALUE, such as log.level=debug, not ${override}`);
     assign(input, override.slice(0, equals).split('.'), parseValue(override.slice(equals + 1)));
   }
 }

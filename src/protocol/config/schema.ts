@@ -18,7 +18,10 @@ import { describeQuantities } from './quantities.js';
 
 const token = z
   .string()
-  .regex(/^[a-z0-9][a-z0-9_-]{0,62}$/, 'lower-case letters, digits, - and _, beginning with a letter or digit')
+  .regex(
+    /^[a-z0-9][a-z0-9_-]{0,62}$/,
+    'must be up to 63 lower-case letters, digits, - and _, starting with a letter or digit',
+  )
   .describe('A name that is valid in a NATS subject');
 const positive = z.int().min(1);
 const milliseconds = z.int().min(1).max(600_000);
@@ -28,7 +31,7 @@ export const defaultCacheBytes = 33_554_432;
 /** The environment variable that states the memory from which a kvd derives its default sizes. Older releases ignore it. */
 export const availableMemoryVariable = 'RINGRAFT_AVAILABLE_MEMORY';
 export const maxProcesses = 256;
-const processesWanted = `a whole number from 1 to ${maxProcesses}, or "cores"`;
+const processesWanted = `must be a whole number from 1 to ${maxProcesses}, or "cores"`;
 
 const nats = z
   .strictObject({
@@ -46,14 +49,14 @@ const nats = z
     nkeySeedFile: z.string().optional().describe('File with the seed of an nkey user'),
     inboxPrefix: z
       .string()
-      .regex(/^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$/, 'tokens of letters, digits, - and _, with dots between them')
+      .regex(/^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$/, 'must be tokens of letters, digits, - and _, separated by dots')
       .optional()
       .describe('Prefix of reply subjects; _INBOX if unset'),
     tls: z
       .strictObject({
-        caFile: z.string().optional().describe('Certificates of the trusted CAs'),
-        certFile: z.string().optional().describe('Client certificate'),
-        keyFile: z.string().optional().describe('Private key of the client certificate'),
+        caFile: z.string().optional().describe('File with the certificates of the trusted CAs'),
+        certFile: z.string().optional().describe('File with the client certificate'),
+        keyFile: z.string().optional().describe('File with the private key of the client certificate'),
         handshakeFirst: z.boolean().optional().describe('Begin with TLS, for servers with handshake_first'),
       })
       .optional()
@@ -64,7 +67,9 @@ const nats = z
 
 const node = z.strictObject({
   id: token.describe('Name of the node, as passed to `kvd --node`'),
-  zone: token.default('default').describe('Replicas of a shard are spread over zones'),
+  zone: token
+    .default('default')
+    .describe('Rack or availability zone of the node; the replicas of a shard are spread over zones'),
   host: token.exactOptional().describe('The machine that the node shares with other nodes; unset if it has its own'),
   region: token.exactOptional().describe('The data centre that the zone is in; unset in a single-region cluster'),
   weight: z.number().positive().max(1000).default(1).describe('Share of replicas, relative to the other nodes'),
@@ -101,7 +106,9 @@ const bucket = z.strictObject({
     .int()
     .min(1)
     .max(65_535)
-    .describe('Part of every stored key: never change it. Unique indexes need 65535 to stay unused'),
+    .describe(
+      'Numeric id of the bucket, stored with every key: never change it. Do not use 65535, which unique indexes need',
+    ),
   ...bucketSettings,
 });
 
@@ -110,7 +117,7 @@ const raft = z
     electionTimeoutMs: milliseconds
       .default(1000)
       .describe(
-        'Time without a leader after which an election starts, drawn between this and twice this; fixed at bootstrap',
+        'Time without a leader after which an election starts; the actual timeout is random, up to twice this value; fixed at bootstrap',
       ),
     heartbeatIntervalMs: milliseconds
       .default(50)
@@ -118,7 +125,7 @@ const raft = z
     voteHoldMs: milliseconds
       .default(150)
       .describe(
-        'Time after a message from the leader in which a replica grants no vote, and so the shortest failover; from two heartbeats to half of electionTimeoutMs; fixed at bootstrap',
+        'Time after a message from the leader in which a replica refuses to vote, which is the minimum failover time; must be between twice heartbeatIntervalMs and half of electionTimeoutMs; fixed at bootstrap',
       ),
     leaseMs: milliseconds
       .default(110)
@@ -219,7 +226,7 @@ const shape = z.strictObject({
     .exactOptional()
     .describe('URLs of the leafnode ports of NATS, for standby subscriptions and for JetStream consumers'),
   shards: z.int().min(1).max(4096).default(16).describe('Number of shards at bootstrap; splits add more'),
-  replication: z.literal([1, 3, 5]).default(3).describe('Replicas of every shard'),
+  replication: z.literal([1, 3, 5]).default(3).describe('Number of replicas of each shard'),
   nodes: z.array(node).min(1).describe('The founding nodes; read only at bootstrap'),
   buckets: z
     .array(bucket)
@@ -227,13 +234,17 @@ const shape = z.strictObject({
     .max(1000)
     .prefault([{ name: 'default', id: 1 }])
     .describe('The initial buckets; `kvctl bucket` creates, changes and removes them'),
-  dataDirectory: z.string().min(1).default('.ringraft/data').describe('Each node uses <dataDirectory>/<node id>'),
+  dataDirectory: z
+    .string()
+    .min(1)
+    .default('.ringraft/data')
+    .describe('Parent of the data directories; each node uses <dataDirectory>/<node id>'),
   processes: z
     .union([z.int().min(1, processesWanted).max(maxProcesses, processesWanted), z.literal('cores')], processesWanted)
     .default(1)
     .describe('Number of nodes that one kvd runs, each in its own process; "cores" means one per core'),
   memory: z
-    .int('a size such as "512MiB"')
+    .int('must be a size such as "512MiB"')
     .min(1)
     .exactOptional()
     .describe('Limit on the memory of one kvd with all its processes: bytes, or text such as "512MiB"'),
@@ -242,7 +253,7 @@ const shape = z.strictObject({
       type: z
         .enum(['rocksdb', 'classic-level'])
         .optional()
-        .describe('If unset: rocksdb, or classic-level (LevelDB) where RocksDB has no build'),
+        .describe('The storage engine; if unset, rocksdb, or classic-level (LevelDB) where RocksDB has no build'),
       cacheBytes: count
         .exactOptional()
         .describe(
@@ -303,15 +314,16 @@ function checkMerging({ buckets, replication }: Shape, issue: Issue): void {
     if (conflict !== undefined) wrong('ordered', conflict);
     if (bucket.mode !== 'leaderless') {
       for (const { name, isLeaderless } of bucketSettingList)
-        if (isLeaderless && bucket[name] !== undefined) wrong(name, 'is for buckets with "mode": "leaderless"');
+        if (isLeaderless && bucket[name] !== undefined)
+          wrong(name, 'applies only to buckets with "mode": "leaderless"');
       continue;
     }
     if (bucket.defaultLevel !== undefined)
-      wrong('defaultLevel', 'a leaderless bucket takes none: its reads ask as many nodes as readQuorum says');
-    if (bucket.history !== undefined) wrong('history', 'a leaderless bucket takes none: its writes have no order');
-    if (bucket.announce) wrong('announce', 'a leaderless bucket announces no changes: no node knows all of them');
+      wrong('defaultLevel', 'cannot be set on a leaderless bucket; set readQuorum instead');
+    if (bucket.history !== undefined) wrong('history', 'cannot be set on a leaderless bucket');
+    if (bucket.announce) wrong('announce', 'cannot be set on a leaderless bucket');
     for (const name of ['writeQuorum', 'readQuorum'] as const)
-      if ((bucket[name] ?? 1) > replication) wrong(name, `at most ${replication}, the replicas of a key`);
+      if ((bucket[name] ?? 1) > replication) wrong(name, `must be at most the replication factor, ${replication}`);
   }
 }
 
@@ -320,9 +332,9 @@ function checkBounds({ buckets }: Shape, issue: Issue): void {
   for (const [at, { mode, maxBytes, evict = 'none', cacheShare, cacheEvict = 'none' }] of buckets.entries()) {
     const wrong = (name: string, message: string): void => issue(message, ['buckets', at, name]);
     if (mode === 'leaderless' && (maxBytes || evict !== 'none'))
-      wrong(maxBytes ? 'maxBytes' : 'evict', 'a leaderless bucket takes none: it has no leader to choose what goes');
-    else if (evict !== 'none' && !maxBytes) wrong('evict', 'needs maxBytes: a bucket without a bound is never full');
-    if (cacheEvict !== 'none' && cacheShare === 0) wrong('cacheEvict', 'needs a cacheShare above 0');
+      wrong(maxBytes ? 'maxBytes' : 'evict', 'cannot be set on a leaderless bucket');
+    else if (evict !== 'none' && !maxBytes) wrong('evict', 'requires maxBytes, the size at which keys are evicted');
+    if (cacheEvict !== 'none' && cacheShare === 0) wrong('cacheEvict', 'requires a cacheShare above 0');
   }
 }
 
@@ -330,10 +342,10 @@ function checkBounds({ buckets }: Shape, issue: Issue): void {
 function crossCheck(config: Shape, issue: Issue): void {
   const { raft: times, nodes, buckets, replication } = config;
   if (config.jetstreamManagesBuckets && !servesJetStream(config)) {
-    issue('needs jetstreamDomain or jetstreamDefault', ['jetstreamManagesBuckets']);
+    issue('requires jetstreamDomain or jetstreamDefault', ['jetstreamManagesBuckets']);
   }
   if (replication > nodes.length) {
-    issue(`${replication} replicas need as many nodes, there are ${nodes.length}`, ['replication']);
+    issue(`must not exceed the number of nodes, which is ${nodes.length}`, ['replication']);
   }
   checkDuplicates(
     nodes.map(({ id }) => id),
@@ -353,10 +365,10 @@ function crossCheck(config: Shape, issue: Issue): void {
   checkMerging(config, issue);
   checkBounds(config, issue);
   if (times.leaseMs >= times.voteHoldMs) {
-    issue('a lease must be shorter than voteHoldMs, by the drift of clocks to be tolerated', ['raft', 'leaseMs']);
+    issue('must be less than voteHoldMs, by the tolerated clock drift', ['raft', 'leaseMs']);
   }
   if (times.heartbeatIntervalMs * 2 > times.voteHoldMs) {
-    issue('two heartbeats must fit into voteHoldMs', ['raft', 'heartbeatIntervalMs']);
+    issue('must be at most half of voteHoldMs', ['raft', 'heartbeatIntervalMs']);
   }
   if (times.electionTimeoutMs < times.voteHoldMs * 2) {
     issue('must be at least twice voteHoldMs', ['raft', 'electionTimeoutMs']);

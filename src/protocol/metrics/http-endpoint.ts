@@ -28,7 +28,10 @@ export function parseWebAddress(text: string): WebAddress {
   const port = /^\d+$/.test(digits) ? Number(digits) : Number.NaN;
   const isAddress = bracketed === undefined || isIPv6(bracketed);
   if (port >= 0 && port <= 65_535 && isAddress) return { host: bracketed || plain || localHost, port };
-  throw new RingraftError('CONFIG', `${text} is no address to listen on: 9100 is one, or 0.0.0.0:9100`);
+  throw new RingraftError(
+    'CONFIG',
+    `invalid listen address ${text}: use a port or HOST:PORT, such as 9100 or 0.0.0.0:9100`,
+  );
 }
 
 /** Rejects with UNREACHABLE if the address cannot be bound. */
@@ -38,12 +41,13 @@ export async function openHttpEndpoint(address: string, pages: Pages): Promise<H
     const { method = '' } = request;
     if (method !== 'GET' && method !== 'HEAD') {
       response.setHeader('allow', 'GET, HEAD');
-      answer(response, { status: 405, text: 'only GET' });
+      answer(response, { status: 405, text: 'method not allowed: use GET' });
       return;
     }
     const [path = '/'] = (request.url ?? '/').split('?', 1);
     const page = Object.hasOwn(pages, path) ? pages[path] : undefined;
-    if (page === undefined) answer(response, { status: 404, text: `there are ${Object.keys(pages).join(', ')}` });
+    if (page === undefined)
+      answer(response, { status: 404, text: `not found; available paths: ${Object.keys(pages).join(', ')}` });
     else void pageOf(page).then((found) => answer(response, found));
   });
   await new Promise<void>((resolve, reject) => {

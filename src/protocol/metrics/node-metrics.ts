@@ -15,7 +15,7 @@ export type MetricSink = {
 
 const snakeCase = (name: string): string => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 
-export const upHelp = '1 where the node answers';
+export const upHelp = '1 if the node responds';
 
 export function collectNodeMetrics(status: NodeStatus, sink: MetricSink): void {
   noteCounts(status, sink);
@@ -25,7 +25,7 @@ export function collectNodeMetrics(status: NodeStatus, sink: MetricSink): void {
   noteShards(status.shards, sink);
   sink.gauge(
     'ready',
-    '1 while the node votes and has caught up in all its shards',
+    '1 if the node is ready: all its replicas vote and have caught up',
     ownReasons(status).length === 0 ? 1 : 0,
   );
   noteMirrors(status, sink);
@@ -37,7 +37,7 @@ export function collectNodeMetrics(status: NodeStatus, sink: MetricSink): void {
 function noteStrays({ strays = [] }: NodeStatus, { gauge }: MetricSink): void {
   const serving = strays.filter(({ state }) => state !== 'withdrawn');
   gauge('stray_nodes', 'Running nodes of other clusters with the same name', strays.length);
-  gauge('stray_nodes_serving', 'Stray nodes that answer clients', serving.length);
+  gauge('stray_nodes_serving', 'Nodes of other clusters with the same name that serve clients', serving.length);
   const hasMajority = strays.some((stray) => stray.hasMajority);
   gauge('stray_majority', '1 while another cluster with the same name has a majority', hasMajority ? 1 : 0);
 }
@@ -48,7 +48,7 @@ function noteCredentials({ credentials }: NodeStatus, { gauge }: MetricSink): vo
       kind === 'login' ? ['login', { source, subject }] : ['certificate', { kind, source, subject }];
     gauge(
       `${name}_expiry_timestamp_seconds`,
-      `When a ${name} for NATS expires, since 1970`,
+      `Unix time at which a ${name} for NATS expires`,
       expiresAtMs / 1000,
       labels,
     );
@@ -60,17 +60,18 @@ function noteCredentials({ credentials }: NodeStatus, { gauge }: MetricSink): vo
 
 function noteBackup({ lastBackup }: NodeStatus, { gauge }: MetricSink): void {
   if (lastBackup === undefined) return;
-  const help = 'The moment that the last good backup restores, since 1970; 0: none is recorded';
+  const help = 'Unix time of the data in the last successful backup; 0 if none is recorded';
   gauge('last_backup_timestamp_seconds', help, (lastBackup?.takenAtMs ?? 0) / 1000);
-  if (lastBackup !== null) gauge('last_backup_age_seconds', 'Age of the last good backup', lastBackup.ageMs / 1000);
+  if (lastBackup !== null)
+    gauge('last_backup_age_seconds', 'Age of the last successful backup', lastBackup.ageMs / 1000);
 }
 
 function noteMirrors({ mirrors = [] }: NodeStatus, { gauge }: MetricSink): void {
   for (const { bucket, problem, isDiverged, behindMs } of mirrors) {
     const labels = { bucket };
-    gauge('mirror_failing', '1 while a mirror does not follow its source', problem === undefined ? 0 : 1, labels);
+    gauge('mirror_failing', '1 while a mirror fails to copy from its source', problem === undefined ? 0 : 1, labels);
     gauge('mirror_diverged', '1 while a mirror has stopped because its source diverged', isDiverged ? 1 : 0, labels);
-    const behindHelp = 'Age of the last moment of which a mirror has everything; NaN: it never had everything';
+    const behindHelp = 'How far a mirror lags behind its source; NaN until its first copy is complete';
     gauge('mirror_behind_seconds', behindHelp, behindMs === null ? Number.NaN : behindMs / 1000, labels);
   }
 }
@@ -114,10 +115,10 @@ const releasedAsGauges: ReadonlySet<string> = new Set([
 
 function noteCounts({ counters }: NodeStatus, { gauge, counter }: MetricSink): void {
   for (const [name, value] of Object.entries(counters)) {
-    const help = `${name}, as \`kvctl status\` has it`;
+    const help = `The value ${name} of the node status (\`kvctl status -o json\`)`;
     if (!amounts.has(name)) {
-      counter(`${snakeCase(name)}_total`, `${help}: since the node started`, value);
-      if (releasedAsGauges.has(name)) gauge(snakeCase(name), `${help}: since the node started`, value);
+      counter(`${snakeCase(name)}_total`, `${help}, counted since the node started`, value);
+      if (releasedAsGauges.has(name)) gauge(snakeCase(name), `${help}, counted since the node started`, value);
     } else if (milliseconds.test(name)) gauge(snakeCase(name.replace(milliseconds, 'Seconds')), help, value / 1000);
     else gauge(snakeCase(name), help, value);
   }
@@ -128,8 +129,8 @@ function noteProgram({ memory, startedAtMs, version }: NodeStatus, { gauge }: Me
   gauge('resident_memory_bytes', 'Resident memory of the process', memory.residentBytes);
   gauge('heap_used_bytes', 'Used JavaScript heap', memory.heapBytes);
   for (const [name, bytes] of namedMemoryParts(memory.parts))
-    gauge('memory_part_bytes', 'What the resident memory is made of', bytes, { part: name.replaceAll(' ', '_') });
-  gauge('start_time_seconds', 'When the node started, since 1970', startedAtMs / 1000);
+    gauge('memory_part_bytes', 'Resident memory by component', bytes, { part: name.replaceAll(' ', '_') });
+  gauge('start_time_seconds', 'Unix time at which the node started', startedAtMs / 1000);
   gauge('build_info', 'Always 1; the version is a label', 1, { version });
 }
 
@@ -142,41 +143,51 @@ function noteDisk({ wal, diskSpeed, disk }: NodeStatus, { gauge, counter }: Metr
   gauge('wal_full', '1 while the log waits for disk space', wal.isFull ? 1 : 0);
   const { writeMs = null, isSlow = false } = diskSpeed ?? {};
   const writeSeconds = writeMs === null ? Number.NaN : writeMs / 1000;
-  gauge('disk_write_seconds', 'What a synced write of the log usually takes; NaN: too few to tell', writeSeconds);
+  gauge(
+    'disk_write_seconds',
+    'Typical duration of a synced write to the log; NaN if there are too few samples',
+    writeSeconds,
+  );
   const slowHelp = "1 while the disk is so much slower than other nodes' that this node does not lead";
   gauge('disk_slow', slowHelp, isSlow ? 1 : 0);
   if (disk === undefined) return;
   const { state, freeBytes, reserveBytes } = disk;
-  gauge('disk_free_bytes', 'Free bytes of the file system that the data are on', freeBytes);
+  gauge('disk_free_bytes', 'Free bytes on the file system of the data directory', freeBytes);
   gauge('disk_reserve_bytes', 'Free bytes below which writes are refused', reserveBytes);
-  gauge('disk_full', '1 while writes are refused for want of room', state === 'full' ? 1 : 0);
-  gauge('disk_nearly_full', '1 while there is less than twice the reserve', state === 'roomy' ? 0 : 1);
+  gauge('disk_full', '1 while writes are refused because the disk is full', state === 'full' ? 1 : 0);
+  gauge('disk_nearly_full', '1 while free disk space is less than twice the reserve', state === 'roomy' ? 0 : 1);
 }
 
 function noteLatencies({ latencies }: NodeStatus, { latencies: note }: MetricSink): void {
   if (latencies === undefined) return;
   for (const { bucketKind, level, ...figures } of latencies.operations) {
     const labels = { bucket_kind: bucketKind };
-    if (level === undefined) note('write_seconds', 'Writes, from their arrival to the answer', figures, labels);
-    else note('read_seconds', 'Reads, from their arrival to the answer', figures, { ...labels, level });
+    if (level === undefined)
+      note('write_seconds', 'Latency of writes, from arrival at the node to the response', figures, labels);
+    else
+      note('read_seconds', 'Latency of reads, from arrival at the node to the response', figures, { ...labels, level });
   }
-  note('wal_sync_seconds', 'Synced writes of the write-ahead log', latencies.logSyncs);
-  note('event_loop_delay_seconds', 'How late the node came to what was due', latencies.eventLoop);
+  note('wal_sync_seconds', 'Latency of synced writes to the write-ahead log', latencies.logSyncs);
+  note(
+    'event_loop_delay_seconds',
+    'Delay of the event loop; high values mean that the node is short of CPU',
+    latencies.eventLoop,
+  );
 }
 
 function noteShards(shards: readonly ShardStatus[], { gauge }: MetricSink): void {
   const count = (name: string, help: string, isMeant: (shard: ShardStatus) => boolean): void =>
     gauge(name, help, shards.filter(isMeant).length);
-  count('replicas_damaged', 'Replicas that wait to be replaced', ({ role }) => role === 'damaged');
+  count('replicas_damaged', 'Damaged replicas on this node that wait to be replaced', ({ role }) => role === 'damaged');
   count(
     'shards_differing',
-    'Shards led here whose replicas did not hold the same when they were compared',
+    'Shards led by this node whose replicas differed at the last comparison',
     ({ difference }) => difference !== undefined,
   );
-  count('shards_without_leader', 'Shards with a replica here that knows no leader', ({ leaderNode }) => !leaderNode);
+  count('shards_without_leader', 'Shards whose replica on this node knows no leader', ({ leaderNode }) => !leaderNode);
   count(
     'shards_short',
-    'Shards led here of which a replica does not answer',
+    'Shards led by this node that have an unresponsive replica',
     ({ silentReplicas = 0 }) => silentReplicas > 0,
   );
   const perShard = (name: string, help: string, value: (shard: ShardStatus) => number | null): void => {
@@ -185,9 +196,13 @@ function noteShards(shards: readonly ShardStatus[], { gauge }: MetricSink): void
       if (figure !== null) gauge(`shard_${name}`, help, figure, { shard: String(shard.shardId) });
     }
   };
-  perShard('is_leader', '1 where this replica leads', ({ role }) => (role === 'leader' ? 1 : 0));
-  perShard('term', 'Current term', ({ term }) => term);
-  perShard('commit_index', 'Commit index', ({ commitIndex }) => commitIndex);
-  perShard('applied_index', 'Applied index', ({ appliedIndex }) => appliedIndex);
-  perShard('lag_entries', 'Of a shard led here: entries that its last replica lacks', ({ lagEntries }) => lagEntries);
+  perShard('is_leader', '1 if this node leads the shard', ({ role }) => (role === 'leader' ? 1 : 0));
+  perShard('term', 'Current Raft term', ({ term }) => term);
+  perShard('commit_index', 'Index of the last committed Raft log entry', ({ commitIndex }) => commitIndex);
+  perShard('applied_index', 'Index of the last applied Raft log entry', ({ appliedIndex }) => appliedIndex);
+  perShard(
+    'lag_entries',
+    'Log entries that the slowest follower lacks, reported by the leader',
+    ({ lagEntries }) => lagEntries,
+  );
 }

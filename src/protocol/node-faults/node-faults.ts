@@ -40,18 +40,18 @@ export const seenPathOf = (path: string): string => `${path}.seen`;
 type Fields = Readonly<Record<string, unknown>>;
 
 function fieldsOf(value: unknown, name: string, known: readonly string[]): Fields {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong(`${name} is no object`);
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong(`${name} must be an object`);
   const unknown = Object.keys(value).find((field) => !known.includes(field));
-  if (unknown !== undefined) throw wrong(`${name} has a field ${unknown}; there are ${known.join(', ')}`);
+  if (unknown !== undefined) throw wrong(`${name} has an unknown field ${unknown}; valid fields: ${known.join(', ')}`);
   return value as Fields;
 }
 
-const wrong = (what: string): RingraftError => new RingraftError('BAD_REQUEST', `faults of a node: ${what}`);
+const wrong = (what: string): RingraftError => new RingraftError('BAD_REQUEST', `invalid node faults: ${what}`);
 
 function numberOf(value: unknown, name: string, least: number, most: number): number | undefined {
   if (value === undefined) return undefined;
   if (typeof value !== 'number' || !(value >= least && value <= most))
-    throw wrong(`${name} is a number from ${least} to ${most}`);
+    throw wrong(`${name} must be a number from ${least} to ${most}`);
   return value;
 }
 
@@ -67,7 +67,7 @@ export function parseNodeFaults(text: string): NodeFaults {
   const clockOffsetMs = numberOf(fields.clockOffsetMs, 'clockOffsetMs', -maxOffsetMs, maxOffsetMs);
   const disk = fields.disk === undefined ? {} : fieldsOf(fields.disk, 'disk', ['full', 'writeDelayMs']);
   const { full } = disk;
-  if (full !== undefined && typeof full !== 'boolean') throw wrong('disk.full is true or false');
+  if (full !== undefined && typeof full !== 'boolean') throw wrong('disk.full must be true or false');
   return mergeNodeFaults([
     {
       disk: {

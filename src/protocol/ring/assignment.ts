@@ -81,7 +81,7 @@ class Assignment {
       const surveys = kinds.map((kind) => this.survey(kind));
       const cost = lowest(surveys.map((survey) => survey.cost));
       if (cost >= end) return;
-      assert(cost > last, 'a chain of hand-overs was overlooked, or has become cheaper');
+      assert(cost > last, 'the cost of augmenting paths must increase');
       if (cost === 1) for (const kind of kinds) this.straight(kind);
       for (const [at, kind] of kinds.entries()) {
         const survey = surveys[at] as Survey;

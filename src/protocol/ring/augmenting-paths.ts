@@ -143,7 +143,7 @@ export class AugmentingPaths {
     const from = this.queue.shift() as number;
     this.isQueued[from] = 0;
     const label = this.label[from] as number;
-    assert(label >= -this.holdings.nodeCount, 'a cycle of hand-overs has a negative cost');
+    assert(label >= -this.holdings.nodeCount, 'the residual graph has a negative cycle');
     let isWanderingFilled = false;
     this.leaving.fill((node) => this.isWanted(node, label + this.stepCost));
     for (let at = this.holdings.firstOf(from); at !== none && this.end === none; at = this.holdings.following(at)) {
@@ -199,6 +199,6 @@ export class AugmentingPaths {
     for (const { shard, from } of steps) if (from !== none) this.holdings.take(shard, from);
     for (const { shard, to } of steps) this.holdings.put(shard, to);
     for (const { shard } of steps)
-      assert(this.holdings.isSpread(shard), () => `the shard at ${shard} left its domains' bounds`);
+      assert(this.holdings.isSpread(shard), () => `the shard at ${shard} is no longer spread over its failure domains`);
   }
 }

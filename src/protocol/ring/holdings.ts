@@ -155,7 +155,7 @@ export class Holdings {
 
   put(shard: number, node: number): void {
     const at = this.holding(shard, none);
-    assert(at !== none, () => `the shard at ${shard} has all its copies`);
+    assert(at !== none, () => `the shard at ${shard} already has all its replicas`);
     const next = this.head[node] as number;
     this.nodeOf[at] = node;
     this.isNew[at] = this.cost(shard, node);

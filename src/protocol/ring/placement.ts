@@ -172,7 +172,10 @@ function spreadChooser(
 
 /** Places `replication` replicas of each arc. Throws when there are fewer nodes than that. */
 export function place(arcs: readonly ShardArc[], nodes: readonly PlacementNode[], replication: number): Placement {
-  assert(nodes.length >= replication, () => `${replication} replicas need as many nodes, there are ${nodes.length}`);
+  assert(
+    nodes.length >= replication,
+    () => `replication factor ${replication} exceeds the number of nodes, ${nodes.length}`,
+  );
   const points = virtualPoints(nodes);
   const loads = new Loads(nodes, arcs.length * replication);
   const chooseAt = isBeyondZones(nodes)

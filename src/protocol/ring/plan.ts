@@ -175,7 +175,10 @@ export function planPlacement(
   replication: number,
   { pinned = new Set(), space = unlimitedSpace }: PlanOptions = {},
 ): PlacementPlan {
-  assert(nodes.length >= replication, () => `${replication} replicas need as many nodes, there are ${nodes.length}`);
+  assert(
+    nodes.length >= replication,
+    () => `replication factor ${replication} exceeds the number of nodes, ${nodes.length}`,
+  );
   const sorted = [...nodes].sort(byId);
   const zoneOf = new Map(sorted.map(({ id, zone }) => [id, zone]));
   assert(zoneOf.size === nodes.length, 'a node is given twice');

@@ -31,5 +31,8 @@ export async function chooseEngine(asked: EngineType | undefined, paths: readonl
   if (lack === undefined) return { type: 'rocksdb' };
   if (type === undefined) return { type: 'classic-level', lack };
   const why = asked === undefined ? `${paths[0]} was written by RocksDB` : 'engine.type is rocksdb';
-  throw new RingraftError('CONFIG', `${why}, which does not load here: ${lack}`);
+  throw new RingraftError(
+    'CONFIG',
+    `${why}, which cannot be loaded on this machine: ${lack}. See "Requirements" in docs/deployment.md`,
+  );
 }

@@ -15,7 +15,7 @@ export async function loadClassicLevel(): Promise<typeof import('classic-level')
     return (await import('classic-level')).default;
   } catch (cause) {
     const remedy =
-      '`npm install classic-level@3` compiles it; set CLASSIC_LEVEL_PREBUILD to the directory of that package';
-    throw new RingraftError('CONFIG', `LevelDB does not load here: ${messageOf(cause).trim()}. ${remedy}`, { cause });
+      'Compile it with `npm install classic-level@3`, and set CLASSIC_LEVEL_PREBUILD to the directory of that package';
+    throw new RingraftError('CONFIG', `cannot load LevelDB: ${messageOf(cause).trim()}. ${remedy}`, { cause });
   }
 }

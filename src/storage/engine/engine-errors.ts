@@ -6,10 +6,18 @@ import { type ErrorCode, isDiskFullError, messageOf, RingraftError } from '../..
 
 /** Patterns of RocksDB's and LevelDB's error messages. The first match wins. */
 const kinds: readonly (readonly [RegExp, ErrorCode, string])[] = [
-  [/permission denied|read-only file system|operation not permitted/i, 'DENIED', 'may not be opened'],
+  [/permission denied|read-only file system|operation not permitted/i, 'DENIED', 'cannot be opened for writing'],
   [/LOCK: (resource temporarily|no locks|already held)/i, 'LOCKED', 'is in use by another process'],
   [/corruption|no such file|input\/output error/i, 'CORRUPT', 'is damaged'],
 ];
+
+export const accessAdvice =
+  'The user that runs kvd must be able to write the whole data directory: correct its owner with chown -R, or its permissions';
+
+const advice: Partial<Record<ErrorCode, string>> = {
+  DENIED: `. ${accessAdvice}`,
+  LOCKED: '. Stop that process, or give this node its own directory with --data',
+};
 
 /** Whether the engine itself reports unreadable files. Similar errors from other parts of the node do not count. */
 export function isEngineDamage(error: unknown): boolean {
@@ -22,11 +30,11 @@ export function isEngineDamage(error: unknown): boolean {
 export function openError(path: string, cause: unknown): RingraftError {
   const text = messageOf(cause);
   if (isDiskFullError(cause))
-    return new RingraftError('DISK_FULL', `${path} finds no room on its disk: ${text}`, { cause });
+    return new RingraftError('DISK_FULL', `${path} cannot be opened, because the disk is full: ${text}`, { cause });
   const [, code, what] = kinds.find(([pattern]) => pattern.test(text)) ?? [
     undefined,
     'CLOSED' as const,
-    'does not open',
+    'cannot be opened',
   ];
-  return new RingraftError(code, `${path} ${what}: ${text}`, { cause });
+  return new RingraftError(code, `${path} ${what}: ${text}${advice[code] ?? ''}`, { cause });
 }

@@ -2,7 +2,7 @@ export { type EngineType, engineTypes } from '../../base/index.js';
 export * from './choice.js';
 export * from './deletions.js';
 export * from './engine.js';
-export { isEngineDamage } from './engine-errors.js';
+export { accessAdvice, isEngineDamage } from './engine-errors.js';
 export { EnginePart } from './engine-part.js';
 export { openEngine } from './open.js';
 export { rocksdbDirectory } from './rocks-binding.js';

@@ -41,7 +41,7 @@ export async function rocksdbLoadFailure(): Promise<string | undefined> {
   }
   return new Promise((resolve) => {
     execFile(process.execPath, ['-e', probe, file], (error, stdout) => {
-      const aborted = `its build does not go with Node ${process.versions.node} (${error?.signal ?? error?.code})`;
+      const aborted = `its build is incompatible with Node ${process.versions.node} (${error?.signal ?? error?.code})`;
       resolve(error === null ? undefined : firstLine(stdout) || aborted);
     });
   });

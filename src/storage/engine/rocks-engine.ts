@@ -73,19 +73,19 @@ class RocksBatch implements EngineBatch {
 
   /** The native batch. After the write it returns to the pool, and another `RocksBatch` may own it. */
   private get open(): RocksChainedBatch {
-    assert(this.batch !== undefined, 'a batch is not used after it was written');
+    assert(this.batch !== undefined, 'a batch must not be used after it was written');
     return this.batch;
   }
 
   put(key: Buffer, value: Buffer): void {
-    assert(key.length > 0, 'a key is not empty');
+    assert(key.length > 0, 'a key must not be empty');
     this.open._put(key, value);
     this.size++;
     this.bytes += key.length + value.length;
   }
 
   delete(key: Buffer): void {
-    assert(key.length > 0, 'a key is not empty');
+    assert(key.length > 0, 'a key must not be empty');
     this.open._del(key);
     this.size++;
     this.bytes += key.length;

@@ -30,8 +30,8 @@ async function problemIn({ path, bytes, beginsWith }: EngineTable): Promise<Tabl
     const first = await firstKeyIn(path);
     if (first !== undefined && beginsWith(first)) return undefined;
     const [gap] = await gapsIn(path);
-    if (gap !== undefined && gap.after === undefined) return { what: `${name} does not read`, isWhole: false };
-    return first === undefined ? undefined : { what: `${name} is another file`, isWhole: true };
+    if (gap !== undefined && gap.after === undefined) return { what: `${name} is unreadable`, isWhole: false };
+    return first === undefined ? undefined : { what: `${name} has the contents of a different file`, isWhole: true };
   } catch (error) {
     if (isMissing(error)) return { what: `${name} is missing`, isWhole: true };
     throw error;

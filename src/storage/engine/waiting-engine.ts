@@ -147,7 +147,10 @@ export class WaitingEngine implements Engine {
     // Deferred, like every engine callback.
     this.clock.defer(() => {
       for (const { callback } of waiting)
-        callback(this.failure ?? new RingraftError('DISK_FULL', 'the disk has no room for the state'));
+        callback(
+          this.failure ??
+            new RingraftError('DISK_FULL', 'the disk is full, so the storage engine cannot write. Free disk space'),
+        );
     });
   }
 

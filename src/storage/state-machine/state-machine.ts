@@ -62,7 +62,7 @@ type Synced = (error: Error | undefined, durable: readonly ShardPosition[]) => v
 export class StateMachine {
   /** See `useArcs`. */
   private arcOf: ArcOf = (shardId) => {
-    throw new RingraftError('WRONG_SHARD', `nobody has said where shard ${shardId} lies`);
+    throw new RingraftError('WRONG_SHARD', `the ring range of shard ${shardId} is not known yet`);
   };
   private readonly shards = new Map<ShardId, ShardState>();
   readonly places = new ShardPlaces(this.shards);
@@ -238,7 +238,7 @@ export class StateMachine {
 
   private shard(shardId: ShardId): ShardState {
     const shard = this.shards.get(shardId);
-    if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open here`);
+    if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open on this node`);
     return shard;
   }
 

@@ -160,7 +160,8 @@ export class Mover {
     const bytes = await this.read(file, first.offset, last.offset + last.bytes - first.offset);
     // A key is written to the file's directory and to the tree.
     const neededBytes = live.reduce((sum, value) => sum + value.bytes + 2 * value.key.length + entryOverheadBytes, 0);
-    if (!hasSpaceFor(neededBytes)) throw new RingraftError('DISK_FULL', 'the disk has no room for what is live in it');
+    if (!hasSpaceFor(neededBytes))
+      throw new RingraftError('DISK_FULL', 'there is not enough disk space to copy its live values');
     await this.withSpace(neededBytes, () => this.copy(file, live, bytes, first.offset));
   }
 
@@ -200,7 +201,7 @@ export class Mover {
     const bytes = await files.read(number, offset, length, into).catch((error: unknown) => {
       if (!isMissing(error)) throw error;
     });
-    if (bytes?.length !== length) throw new Error(`${nameOfFile(number)} lacks values that are live`);
+    if (bytes?.length !== length) throw new Error(`${nameOfFile(number)} is missing values that are still in use`);
     return bytes;
   }
 }

@@ -81,14 +81,14 @@ export class GroupIndex {
     if (newest?.segment === unwritten && newest.last + 1 === first) newest.last = last;
     else extents.push({ segment: unwritten, first, last });
     this.touched.add(group);
-    assert(commitIndex <= last, 'what is committed is in the log');
+    assert(commitIndex <= last, 'committed entries must be in the log');
     group.hardState.commitIndex = Math.max(group.hardState.commitIndex, commitIndex);
     return group.hardState.commitIndex;
   }
 
   noteHardState(shardId: ShardId, hardState: HardState): void {
     const group = this.of(shardId);
-    assert(hardState.currentTerm >= group.hardState.currentTerm, 'the term on disk never falls');
+    assert(hardState.currentTerm >= group.hardState.currentTerm, 'the term on disk must not decrease');
     const commitIndex = Math.max(group.hardState.commitIndex, hardState.commitIndex);
     group.hardState = { ...hardState, commitIndex };
     group.hardStateSegment = unwritten;
@@ -97,7 +97,7 @@ export class GroupIndex {
 
   noteSnapshot(shardId: ShardId, snapshot: SnapshotMetadata): void {
     const group = this.of(shardId);
-    assert(snapshot.index >= group.baseIndex, 'the beginning of a log never moves back');
+    assert(snapshot.index >= group.baseIndex, 'the first index of a log must not decrease');
     this.noteBase(group, snapshot);
     group.extents = [];
   }

@@ -112,7 +112,7 @@ class SegmentedWal implements Wal {
 
   /** The batch being built. */
   private get batch(): BatchWriter {
-    assert(!this.closed, 'the log is open');
+    assert(!this.closed, 'the log must be open');
     return this.gathering;
   }
 

@@ -91,26 +91,27 @@ export async function recover(disk: Disk, directory: string): Promise<Recovered>
     if (scan.tail === 'torn' && isLast && scan.batches.length === 0) {
       // If only truncated, the segment would be empty, and the next start would delete it and leave a gap in the
       // numbers.
-      notes.push(`deleted ${path}, which contained only a torn write`);
+      notes.push(`deleted ${path}, which contained only a torn write from a crash; no action is required`);
       await disk.remove(path);
       used.pop();
       break;
     }
     if (scan.tail === 'torn' && isLast && scan.headerReadable) {
-      notes.push(`truncated a torn write in ${path} at byte ${scan.validEnd}`);
+      notes.push(`truncated a torn write in ${path} at byte ${scan.validEnd}, left by a crash; no action is required`);
       const file = await disk.open(path);
       await file.truncate(scan.validEnd);
       await file.close();
     } else if (scan.tail !== 'clean') {
       notes.push(`${path} is unreadable from byte ${scan.validEnd}; the file is left unchanged`);
-      replay.damaged(`the log does not read in segment ${sequence} from byte ${scan.validEnd} on`);
+      replay.damaged(`log segment ${sequence} is unreadable from byte ${scan.validEnd}`);
     }
     const isDamaged = scan.tail !== 'clean' && !(scan.tail === 'torn' && isLast);
     kept.push({ sequence, path, bytes: scan.validEnd, isDamaged });
   }
   for (const { path } of scanned.slice(usedCount)) await disk.remove(path);
   const nextSequence = (sequences[sequences.length - 1] ?? 0) + 1;
-  if (nextSequence > Number.MAX_SAFE_INTEGER) throw new RingraftError('CORRUPT', 'segment numbers are used up');
+  if (nextSequence > Number.MAX_SAFE_INTEGER)
+    throw new RingraftError('CORRUPT', 'the write-ahead log has an invalid segment number');
   return {
     groups: replay.result(),
     damage: replay.damage,

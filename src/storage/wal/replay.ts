@@ -141,11 +141,11 @@ export class Replay {
       };
       const last = entries[entries.length - 1]?.index ?? base.index;
       let { damage } = group;
-      if (snapshot === undefined) damage ??= 'the record that begins its log is missing';
+      if (snapshot === undefined) damage ??= 'the first record of its log is missing';
       else if (entries.length > 0 && entries[0]?.index !== base.index + 1)
-        damage ??= 'entries are missing after its base';
+        damage ??= 'entries are missing at the start of its log';
       else if (last < knownCommitOf(group))
-        damage ??= `the log ends at ${last}, ${knownCommitOf(group)} is known committed`;
+        damage ??= `the log ends at entry ${last}, but entry ${knownCommitOf(group)} was committed`;
       recovered.set(shardId, { shardId, replicaId, hardState, snapshot: base, entries, damage });
     }
     return recovered;

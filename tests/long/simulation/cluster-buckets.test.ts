@@ -90,7 +90,7 @@ test(
         [
           `bucket cities (${first.id})`,
           `bucket cities (${second.id})`,
-          `bucket cities (${first.id}), with all it held`,
+          `bucket cities (${first.id}), with all its keys`,
         ],
       );
       await s.expectFilled(t);

@@ -190,9 +190,12 @@ test(
   'an impossible split is refused with its reason, and a repeated command splits once',
   clusterScenario({ founders: 4, shards: 2, seeds: [1] }, async (t, s) => {
     await s.begin();
-    t.regex(await refusalOf(s, 0, 5), /^BAD_REQUEST the system shard has no arc/);
+    t.regex(await refusalOf(s, 0, 5), /^BAD_REQUEST the system shard \(shard 0\) cannot be split/);
     t.regex(await refusalOf(s, 3, 5), /^WRONG_SHARD .*no shard 3/);
-    t.is(await refusalOf(s, 1, middle), 'BAD_REQUEST shard 1 can be split at 00010000 to 7fff0000, not at 80000000');
+    t.is(
+      await refusalOf(s, 1, middle),
+      'BAD_REQUEST shard 1 can only be split at a ring position from 00010000 to 7fff0000, not at 80000000',
+    );
     const moveOf = (shard: MapShard) => {
       const to = s.map.nodes.find(({ id }) => !replicaNodesOf(shard).includes(id))?.id as string;
       return { op: 'move', shard: shard.id, from: replicaNodesOf(shard)[2] as string, to } as const;
@@ -203,7 +206,9 @@ test(
     t.regex(await refusalOf(s, 1, middleOf(whole)), /^BUSY shard 1 is being moved/);
     await s.rest('the move is done');
     t.is(await refusalOf(s, 1, middleOf(whole)), 'done');
-    await t.throwsAsync(s.ask(moveOf(s.cluster.shardOf(first))), { message: 'shard 1 is being split' });
+    await t.throwsAsync(s.ask(moveOf(s.cluster.shardOf(first))), {
+      message: 'shard 1 is being split. Retry when the split has finished',
+    });
     t.is(await refusalOf(s, 1, middleOf(whole)), 'done');
     t.is(s.map.shards.length, 3);
   }),

@@ -26,7 +26,7 @@ test(
     s.node('n4').start();
     await s.run(4000);
     t.like(await s.ask({ op: 'move', shard: 1, from: 'n2', to: 'n4' }), {
-      warning: 'the disk of n4 is full. The move is withdrawn if it gets stuck',
+      warning: 'the disk of n4 is full. The move is cancelled if it gets stuck',
     });
     await s.run(12_000);
     t.deepEqual((await viewOf(s)).problems, ['the move of shard 1 is stuck: the disk of n4 is full']);

@@ -195,7 +195,7 @@ async function test(): Promise<void> {
       .click();
     await page.getByLabel('ttl', { exact: true }).fill('soon');
     await button(page, 'Save settings').click();
-    await page.getByText('ttl: not a duration').waitFor();
+    await page.getByText('ttl: invalid duration').waitFor();
     await page.getByLabel('ttl', { exact: true }).fill('36h');
     await page.getByLabel('history').fill('2');
     await button(page, 'Save settings').click();

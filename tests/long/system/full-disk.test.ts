@@ -105,7 +105,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
     // The engine's memtable is then nearly full, and too large to flush to a file.
     await write(60);
     await sleep(4000);
-    const engineIsFull = (): boolean => cluster.logOf('n1').includes('the engine found the disk full');
+    const engineIsFull = (): boolean => cluster.logOf('n1').includes('the storage engine found the disk full');
     // Sometimes the log alone takes all remaining space.
     for (let tries = 0; !engineIsFull() && tries < 5; tries++) {
       disk.makeSpace();

@@ -151,12 +151,12 @@ t.test('a node that finds damage while serving lets other replicas respond, and 
 
   const stop = keepWriting(client, written, 'during/');
   // It hands a shard back within a second, perhaps before the damaged block was read.
-  for (let round = 0; round < 10 && !/is damaged|to renew it/.test(cluster.logOf('n3')); round++) {
+  for (let round = 0; round < 10 && !/is damaged|to rebuild it/.test(cluster.logOf('n3')); round++) {
     for (let shard = 1; shard <= shards; shard++) await client.transferLeader(shard, 'n3', 3000).catch(() => {});
     t.same(await missingKeys(client, written), [], 'clients get every value');
   }
   await untilStatus(cluster, client, 'n3', (status) => existsSync(`${state}.damaged`) && areRebuilt(new Set())(status));
-  t.match(cluster.logOf('n3'), /restarting briefly to renew it/);
+  t.match(cluster.logOf('n3'), /restarting briefly to rebuild it/);
   t.ok((await stop()) > 0, 'writes went on');
   await cluster.signal('n1', 'SIGKILL');
   t.same(await missingKeys(client, written), [], 'n2 and the renewed n3 are a majority');

@@ -50,7 +50,10 @@ t.test('shards get five replicas, one, and three, and no operation fails', async
     t.match(grown.stdout.toString(), /replication=5/);
     t.match(grown.stderr, /bucket carts writes to 2 and reads from 2 of 5 nodes/);
     await untilPlaced(({ length }) => length === 5);
-    await t.rejects(cluster.output('cluster', 'set', 'replication=1'), /replication stays 5: leaderless bucket carts/);
+    await t.rejects(
+      cluster.output('cluster', 'set', 'replication=1'),
+      /cannot change the replication factor to 1: leaderless bucket carts/,
+    );
     await cluster.output('bucket', 'config', 'carts', '--write-quorum', '1', '--read-quorum', '1');
     for (const replication of [1, 3]) {
       await cluster.output('cluster', 'set', `replication=${replication}`);

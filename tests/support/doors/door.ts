@@ -147,7 +147,7 @@ export async function listOf<T>(items: AsyncIterable<T>): Promise<T[]> {
 }
 
 export const knownIn = ({ error }: Outcome): readonly string[] | undefined =>
-  /(?:known here:|valid (?:fields|headers):|index condition must be one of) (.*?)(?:, not ".*)?$/
+  /(?:expected one of:|valid (?:fields|headers):|index condition must be one of) (.*?)(?:, not ".*)?$/
     .exec(String(error?.message))?.[1]
     ?.split(', ')
     .filter(Boolean);

@@ -168,7 +168,7 @@ export const featureCases: LimitCases = {
     async run(p) {
       const count = p.stated(16);
       for (let at = 0; at < count; at++) await createIndex(p, `i${at}`, `$.f${at}`);
-      await p.refused('BAD_REQUEST', /at most 16 indexes/, () => createIndex(p, 'last', '$.last'));
+      await p.refused('BAD_REQUEST', /maximum of 16 indexes/, () => createIndex(p, 'last', '$.last'));
     },
   },
   'indexes of a cluster': {
@@ -332,9 +332,9 @@ export const featureCases: LimitCases = {
       const { client } = p.node;
       const name = 'n'.repeat(p.stated(63) + 1);
       await createIndex(p, name.slice(1), '$');
-      await p.refused('BAD_REQUEST', /at most 63/, () => createIndex(p, name, '$'));
+      await p.refused('BAD_REQUEST', /invalid index name .* up to 63/, () => createIndex(p, name, '$'));
       await p.refused('BAD_REQUEST', /1 to 63 letters/, () => client.manage({ op: 'createBucket', name }));
-      await p.refused('BAD_REQUEST', /at most 63/, () =>
+      await p.refused('BAD_REQUEST', /invalid node id .* up to 63/, () =>
         client.manage({ op: 'join', node: { id: name, zone: 'z', weight: 1 } }),
       );
     },

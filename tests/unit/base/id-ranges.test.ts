@@ -38,6 +38,6 @@ test('unordered or adjacent ranges are refused', (t) => {
       [3, 4],
     ],
   ] as const) {
-    t.throws(() => new IdRanges(wrong), { message: /in order, and apart/ });
+    t.throws(() => new IdRanges(wrong), { message: /sorted and must not touch/ });
   }
 });

@@ -37,7 +37,8 @@ export async function connectPrograms(t: Test, cluster: TestCluster, build: Buil
 export const unlessRepeated =
   (build: Build) =>
   (error: unknown): void => {
-    if (build.name === 'present' || !/there is a bucket \S+ already/.test(String(error))) throw error;
+    if (build.name === 'present' || !/there is a bucket \S+ already|bucket \S+ already exists/.test(String(error)))
+      throw error;
   };
 
 export async function createBucket(

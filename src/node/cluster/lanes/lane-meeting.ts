@@ -131,7 +131,8 @@ export class LaneMeeting {
     this.target = server;
     if (server === raft.server || (server === this.avoided?.server && clock.nowMs() < this.avoided.untilMs)) return;
     void this.moves.runIfDue(async () => {
-      if (await raft.moveTo(server)) logger.info({ server }, 'moved the Raft lane to the shared nats-server');
+      if (await raft.moveTo(server))
+        logger.info({ server }, 'moved the Raft connection to the nats-server that the other nodes use');
     });
   }
 

@@ -5,7 +5,7 @@
  * 1. A cluster that the operator has declared replaced is never chosen, and does not prevent a bootstrap.
  * 2. Of several clusters, only the sole one with a majority is chosen.
  */
-import { type Clock, type Logger, type NodeId, pause, RingraftError } from '../../../base/index.js';
+import { type Clock, type Logger, type NodeId, pause, RingraftError, waitLogLevel } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import {
   adminSubject,
@@ -140,12 +140,16 @@ export async function chooseClusterToJoin(parts: ClusterChoiceParts, cluster: st
     for (let round = 1; ; round++) {
       choice.ask([]);
       await pause(parts.clock, askEveryMs);
-      if (parts.stopping?.aborted === true) throw new RingraftError('CLOSED', 'stopped before it had joined');
+      if (parts.stopping?.aborted === true)
+        throw new RingraftError('CLOSED', 'stopped before the node had joined the cluster');
       const { serving, managers } = choice;
       if (serving !== undefined && isFenced(serving)) return idOrNone(serving);
       if (serving !== undefined && managers === 1) return undefined;
       if (serving === undefined && managers < 2 && round % logEveryRounds === 2 * patientRounds)
-        parts.logger.warn({ cluster, obstacle: noManager }, 'not admitted to the cluster yet: retrying');
+        parts.logger[waitLogLevel(round * askEveryMs)](
+          { cluster, obstacle: noManager },
+          'not admitted to the cluster yet: retrying',
+        );
     }
   } finally {
     choice.close();

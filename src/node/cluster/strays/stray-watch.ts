@@ -75,7 +75,8 @@ export class StrayWatch {
     const { winner } = this.precedence;
     this.ticksWithWinner = winner === undefined ? 0 : this.ticksWithWinner + 1;
     if (this.ticksWithWinner * censusEveryMs > electionAllowanceMs(map())) {
-      const message = 'another cluster of this name has a majority, and this one has none: restarting to withdraw';
+      const message =
+        'another cluster of this name has a majority, and this one has none: this node restarts, and stops serving clients';
       logger.warn({ clusterId: winner?.clusterId }, message);
       restart();
       return;

@@ -115,6 +115,6 @@ class Withdrawal {
 
 const withdrawalText = (map: ClusterMap, { clusterId }: NodeReport): string =>
   `withdrawn: another cluster named ${map.cluster} (id ${clusterId}) had a majority when the cluster of this node ` +
-  `(id ${idOrNone(map)}) had none. The node answers no client and keeps its data. To reuse the machine, stop the ` +
+  `(id ${idOrNone(map)}) had none. The node serves no clients and keeps its data. To reuse the machine, stop the ` +
   'node, move its data directory away, and start it empty under a free name. To read the data, start it on a separate ' +
   'NATS server (--nats). If this cluster is the right one, stop the other, then restart every withdrawn node.';

@@ -118,8 +118,8 @@ export class Members {
     if (record.state === before && !isNewIncarnation) return;
     if (!isGone(record.state) && (before === undefined || isGone(before))) prober.add(record.nodeId);
     const fields = { nodeId: record.nodeId, state: record.state, before, life: record.life };
-    if (record.state === 'suspect') logger.debug(fields, 'a member is suspected');
-    else logger.info(fields, 'the state of a member changed');
+    if (record.state === 'suspect') logger.debug(fields, 'a node is suspected to have failed');
+    else logger.info(fields, 'the liveness of a node changed');
     const member = memberOf(record, row.lastHeardMs, row.sinceMs);
     for (const listener of this.listeners) listener(member, before);
   }
@@ -127,7 +127,8 @@ export class Members {
   private handleGossipAboutSelf(news: MemberRecord): void {
     const { own, logger, counters } = this.parts;
     if (news.life > own.record.life) {
-      if (!this.hasRival) logger.error({ life: news.life }, 'another process is using the name of this node');
+      if (!this.hasRival)
+        logger.error({ life: news.life }, 'another process is using the name of this node: stop one of the two');
       this.hasRival = true;
       return;
     }

@@ -46,10 +46,10 @@ export function settingsOf(options: FailureDetectorOptions): Settings {
   };
   assert(
     settings.pingTimeoutMs > 0 && settings.pingTimeoutMs < settings.periodMs,
-    'a ping must time out in its period',
+    'the ping timeout must be shorter than the probe period',
   );
-  assert(Number.isSafeInteger(settings.life) && settings.life > 0, 'lives are numbered from 1');
-  assert(settings.maxMessageBytes >= minMessageBytes, 'a message has no room for news');
+  assert(Number.isSafeInteger(settings.life) && settings.life > 0, 'the incarnation number must be a positive integer');
+  assert(settings.maxMessageBytes >= minMessageBytes, 'maxMessageBytes is too small for membership updates');
   return settings;
 }
 

@@ -47,7 +47,7 @@ export class OwnRecord {
   setFacts(facts: NodeFacts): void {
     const read = readFacts(facts);
     // Other nodes would drop every message that carries invalid facts.
-    assert(read !== undefined, () => `facts that no node would read: ${JSON.stringify(facts)}`);
+    assert(read !== undefined, () => `invalid node metadata: ${JSON.stringify(facts)}`);
     this.mapEpoch = read.mapEpoch;
     this.waiting = JSON.stringify(read) === JSON.stringify(this.record.facts) ? undefined : read;
   }

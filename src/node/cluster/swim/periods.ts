@@ -123,7 +123,7 @@ export class Periods {
   private lose(nowMs: number): void {
     if (!this.link.lost(nowMs)) return;
     this.parts.prober.take();
-    this.parts.logger.info({}, 'no gossip is arriving: failure detection is paused until it does');
+    this.parts.logger.info({}, 'no heartbeats are arriving over NATS: failure detection is paused until they do');
   }
 
   /** Called for any incoming message, which proves that this node's own link works. */

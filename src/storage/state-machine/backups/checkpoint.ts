@@ -155,7 +155,8 @@ export class Checkpoint {
   /** Reads about `maxBytes`, and at least one record. Rejects with CORRUPT if the state is unreadable. */
   read(request: CheckpointQuery, maxBytes: number): Promise<CheckpointPiece> {
     const piece = this.reading.then(() => {
-      if (this.closing !== undefined) throw new RingraftError('NOT_FOUND', 'the copy was let go of');
+      if (this.closing !== undefined)
+        throw new RingraftError('NOT_FOUND', 'the checkpoint for this backup was released. Start the backup again');
       return this.readPart(request, maxBytes);
     });
     this.reading = piece.catch(() => {});

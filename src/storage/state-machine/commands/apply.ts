@@ -118,7 +118,10 @@ export class Applier {
   applyEntry(shard: ShardState, prepared: PreparedEntry, lookedUp: Prefetched): AppliedEntry {
     const { entry, sessions } = prepared;
     const revisionBefore = shard.revision;
-    assert(entry.index === shard.appliedIndex + 1, () => `${entry.index} is applied after ${shard.appliedIndex}`);
+    assert(
+      entry.index === shard.appliedIndex + 1,
+      () => `entry ${entry.index} is applied out of order, after ${shard.appliedIndex}`,
+    );
     if (entry.type === EntryType.Configuration) shard.configuration = decodeConfiguration(entry.data);
     if (entry.type === EntryType.Normal) {
       shard.raiseFeatureLevel(prepared.featureLevel);

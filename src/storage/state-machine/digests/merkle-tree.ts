@@ -54,7 +54,7 @@ export class MerkleTree {
   differences(other: MerkleTree): readonly Arc[] {
     const { arc, leaves } = this;
     const isAlike = other.leaves === leaves && other.arc.start === arc.start && other.arc.end === arc.end;
-    assert(isAlike, 'trees of one form are compared');
+    assert(isAlike, 'only trees of the same shape can be compared');
     const found: Arc[] = [];
     for (let leaf = 0; leaf < leaves; leaf++) {
       if (this.hashes[leaf] === other.hashes[leaf]) continue;

@@ -50,7 +50,7 @@ export class Line {
   }
 
   remove(item: Item): void {
-    assert(item.line === this, 'an item leaves the line that it is in');
+    assert(item.line === this, 'the item is not in this queue');
     if (item.older === undefined) this.oldest = item.newer;
     else item.older.newer = item.newer;
     if (item.newer === undefined) this.newest = item.older;

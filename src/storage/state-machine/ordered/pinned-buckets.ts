@@ -45,7 +45,7 @@ export class PinnedBucket {
 
   private inTurn<T>(use: (iterators: NonNullable<PinnedBucket['iterators']>) => Promise<T>): Promise<T> {
     const result = this.turn.then(() => {
-      if (this.iterators === undefined) throw new Error('the pin was released');
+      if (this.iterators === undefined) throw new Error('the snapshot of the bucket was already released');
       return use(this.iterators);
     });
     this.turn = result.catch(() => {});

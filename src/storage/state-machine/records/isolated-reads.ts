@@ -89,7 +89,7 @@ export const readAllSoundly = (
  * readable but invalid.
  */
 export const unreadable = (cause: Error | string): RingraftError =>
-  new RingraftError('CORRUPT', `the state does not read as it was written: ${messageOf(cause)}`, {
+  new RingraftError('CORRUPT', `the stored data is damaged: ${messageOf(cause)}`, {
     cause,
     fields: { isUnreadable: true },
   });

@@ -29,7 +29,7 @@ export const u48At = (bytes: Buffer, at: number): number =>
 
 /** Equivalent to a 6-byte `writeUIntBE`, at a third of the cost. Returns the offset after the number. */
 export function writeU48(bytes: Buffer, value: number, at: number): number {
-  assert(value >= 0 && value < 0x1_0000_0000_0000, 'a number of 48 bits');
+  assert(value >= 0 && value < 0x1_0000_0000_0000, 'the number must fit into 48 bits');
   writeU16(bytes, Math.floor(value / 0x1_0000_0000), at);
   writeU32(bytes, value >>> 0, at + 2);
   return at + 6;

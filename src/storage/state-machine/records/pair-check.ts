@@ -85,7 +85,7 @@ export async function checkKey(engine: Engine, key: Buffer): Promise<void> {
   try {
     const [[value], shown] = await Promise.all([asked, inOrder]);
     const isSame = value === undefined || shown === undefined ? value === shown : value.equals(shown);
-    if (!isSame) throw unreadable('a key is not there under its name, or its value is another one');
+    if (!isSame) throw unreadable('a lookup and a scan disagree about a key');
   } finally {
     iterator.close();
   }

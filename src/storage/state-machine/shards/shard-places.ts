@@ -41,7 +41,7 @@ export class ShardPlaces {
 
   private openShard(shardId: ShardId): ShardState {
     const shard = this.shards.get(shardId);
-    if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open here`);
+    if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open on this node`);
     return shard;
   }
 

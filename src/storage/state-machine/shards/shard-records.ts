@@ -54,7 +54,10 @@ export function decodePosition(shardId: ShardId, bytes: Buffer): PositionRecord 
   const version = bytes[0] as number;
   const isOld = version === positionWithoutSessionTime;
   if (version < positionWithoutSessionTime || version > positionWithLevelByte) {
-    throw new RingraftError('CORRUPT', `shard ${shardId}: unknown format ${version} of its position`);
+    throw new RingraftError(
+      'CORRUPT',
+      `shard ${shardId}: its position record has the unknown format ${version}, so it is damaged or was written by a newer kvd`,
+    );
   }
   const start = version === positionWithLevelByte ? 2 : 1;
   return {

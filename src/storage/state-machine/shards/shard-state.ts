@@ -226,7 +226,7 @@ export class ShardState {
   raiseFeatureLevel(named: number): void {
     assert(
       named <= newestFeatureLevel,
-      () => `an entry of feature level ${named}; this version speaks ${newestFeatureLevel}`,
+      () => `a log entry requires feature level ${named}, but this version supports only ${newestFeatureLevel}`,
     );
     if (named > this.featureLevel) this.featureLevel = named;
   }

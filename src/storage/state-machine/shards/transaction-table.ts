@@ -153,9 +153,9 @@ export class TransactionTable {
    * stays.
    */
   giveAway(arc: Arc): void {
-    assert(this.newDecisions.size === 0 && this.over.length === 0, 'a shard is written before it is split');
+    assert(this.newDecisions.size === 0 && this.over.length === 0, 'a shard must be flushed before it is split');
     for (const { bucketId, key, isInEngine } of [...this.locked.values()]) {
-      assert(isInEngine, 'a shard is written before it is split');
+      assert(isInEngine, 'a shard must be flushed before it is split');
       if (isOnArc(ringHash(key), arc)) this.locked.delete(bucketId, key);
     }
     for (const [name, { home }] of this.decided) if (isOnArc(ringHash(home.key), arc)) this.decided.delete(name);

@@ -97,7 +97,7 @@ export async function copyReadable(parts: SalvageParts): Promise<ReadonlyMap<Sha
     const kept = await recordIn(from, damaged, systemKey(uncut.shardId, SystemKind.Arc));
     const shard = kept === undefined ? uncut : { ...uncut, arc: decodeKeptArc(kept) };
     const isTouched = buckets === undefined || damaged.some((range) => mayHold(shard, range));
-    const problem = isTouched ? 'files of its state do not read' : await copyShard(parts, shard, buckets);
+    const problem = isTouched ? 'files of its state are unreadable' : await copyShard(parts, shard, buckets);
     if (problem !== undefined) leftOut.set(shard.shardId, problem);
   }
   const copied = shards.filter(({ shardId }) => !leftOut.has(shardId));

@@ -48,7 +48,7 @@ async function verify(
   expected?: SnapshotMetadata,
 ): Promise<void> {
   const bytes = await files.read(path);
-  if (bytes === undefined) throw new RingraftError('CORRUPT', `there is no staged snapshot ${path}`);
+  if (bytes === undefined) throw new RingraftError('CORRUPT', `the staged snapshot ${path} was not found`);
   const parser = new SnapshotParser();
   for await (const piece of bytes) await parseInSlices(parser, piece, work);
   parser.end(shardId, expected);
@@ -95,7 +95,7 @@ async function replace(parts: InstallParts, path: string): Promise<void> {
   await clearShard(parts);
   const { engine, files, shardId, indexes, work } = parts;
   const bytes = await files.read(path);
-  if (bytes === undefined) throw new RingraftError('CORRUPT', `the staged snapshot ${path} has gone`);
+  if (bytes === undefined) throw new RingraftError('CORRUPT', `the staged snapshot ${path} has disappeared`);
   const writer = new SnapshotWriter(engine, shardId, indexes);
   const parser = new SnapshotParser((key, value) => writer.put(key, value));
   for await (const piece of bytes) {

@@ -49,7 +49,7 @@ export class SnapshotParser {
   /** Parses the records that these bytes complete. Throws CORRUPT on damage. */
   add(piece: Buffer): void {
     if (piece.length === 0) return;
-    if (this.isEnded) throw corrupt('goes on after its end');
+    if (this.isEnded) throw corrupt('has data after its trailer');
     this.pieces.push(piece);
     this.held += piece.length;
     if (this.held < this.wanted) return;
@@ -73,18 +73,18 @@ export class SnapshotParser {
 
   /** Throws CORRUPT unless the stream was a complete snapshot of this shard, and matches `expected`. */
   end(shardId: ShardId, expected?: SnapshotMetadata): void {
-    if (!this.isEnded) throw corrupt('has no end');
+    if (!this.isEnded) throw corrupt('is truncated');
     const header = this.header;
     if (header?.version !== snapshotVersion || header.shardId !== shardId) {
-      throw corrupt(`is not one of shard ${shardId}`);
+      throw corrupt(`is not a valid snapshot of shard ${shardId}`);
     }
     if (expected === undefined) return;
     const { index, term, configuration } = expected;
     if (header.index !== index || header.term !== term) {
-      throw corrupt(`is of (${header.index}, ${header.term}), not as announced`);
+      throw corrupt(`has index ${header.index} and term ${header.term}, but ${index} and ${term} were announced`);
     }
     if (header.configuration !== encodeConfiguration(configuration).toString('base64')) {
-      throw corrupt('is of another configuration than announced');
+      throw corrupt('has a different Raft configuration than announced');
     }
   }
 
@@ -100,13 +100,13 @@ export class SnapshotParser {
   /** The snapshot's checksum covers only the transfer. A value's own checksum also detects damage at the sender. */
   private checkPair(bytes: Buffer, keyAt: number, valueAt: number, value: Buffer): void {
     if (isWellFormed(value) && isRecordIntact(bytes, keyAt, valueAt, valueAt + value.length)) return;
-    throw corrupt('holds a value that is not as it was written');
+    throw corrupt('contains a damaged value');
   }
 
   private checkTrailer(rest: Buffer): void {
-    if (rest.readUIntBE(1, 6) !== this.pairs) throw corrupt('has fewer pairs than it should');
+    if (rest.readUIntBE(1, 6) !== this.pairs) throw corrupt('has the wrong number of records');
     if (rest.readUInt32BE(7) !== this.crc) throw corrupt('does not match its checksum');
-    if (rest.length > trailerBytes) throw corrupt('goes on after its end');
+    if (rest.length > trailerBytes) throw corrupt('has data after its trailer');
     this.isEnded = true;
   }
 }
@@ -115,7 +115,7 @@ export class SnapshotParser {
 function recordBytes(bytes: Buffer, at: number): number {
   if (at === bytes.length) return 1;
   const size = wholeRecordBytes(bytes, at);
-  if (size > maxRecordBytes) throw corrupt(`has a record of ${size} bytes`);
+  if (size > maxRecordBytes) throw corrupt(`has an oversized record of ${size} bytes`);
   return size;
 }
 
@@ -129,7 +129,7 @@ function wholeRecordBytes(bytes: Buffer, at: number): number {
     case pairTag:
       return left < pairHeadBytes ? pairHeadBytes : pairHeadBytes + u32At(bytes, at + 1) + u32At(bytes, at + 5);
     default:
-      throw corrupt('holds something unknown');
+      throw corrupt('contains an unknown type of record');
   }
 }
 
@@ -137,6 +137,6 @@ function parseHeader(record: Buffer): SnapshotHeader {
   try {
     return JSON.parse(record.toString('utf8', headerHeadBytes)) as SnapshotHeader;
   } catch {
-    throw corrupt('has a header that does not read');
+    throw corrupt('has an invalid header');
   }
 }

@@ -129,7 +129,7 @@ export class TransactionParticipant {
     if (isLocked(asked)) return answered(TransactionStatus.Blocked, attempt);
     if (isOfDroppedBucket(asked)) return ofDroppedBucket;
     if (isOutdated(asked)) return answered(TransactionStatus.Outdated, attempt);
-    assert(home !== null, 'a transaction over several shards has a home');
+    assert(home !== null, 'a transaction over several shards must have a primary shard');
     const thenPlan = planBranch(shard, step.thenDo, before, command);
     const elsePlan = planBranch(shard, step.elseDo, before, command);
     let endMs = Math.min(thenPlan.endMs, elsePlan.endMs);
@@ -158,7 +158,7 @@ export class TransactionParticipant {
   private decide(asked: StepCase): Outcome {
     const { shard, command, step, memory } = asked;
     const { attempt, requestSequence, notAfterMs } = step;
-    assert(memory !== undefined, 'whoever decides is remembered');
+    assert(memory !== undefined, 'the decision of a transaction must be recorded');
     const client = step.requestClient.length === 0 ? undefined : mapKey(step.requestClient);
     const known = client === undefined ? undefined : memory.recallFor(command, client, requestSequence);
     if (known !== undefined) return known;

@@ -47,7 +47,7 @@ class Table {
     for (let slot = hash & mask; ; slot = (slot + 1) & mask) {
       const found = slots[slotWords * slot + segmentAt];
       if (found === segment && slots[slotWords * slot + wordAt] === word) return slot;
-      assert(found !== 0, 'a record is in the table');
+      assert(found !== 0, 'the record must be in the table');
     }
   }
 

@@ -124,7 +124,7 @@ export class Segment {
   }
 
   begin(word: number, keyBytes: number, encodedBytes: number): void {
-    assert(keyBytes <= maxKeyBytes, 'a key has less than 16 MiB');
+    assert(keyBytes <= maxKeyBytes, 'a key must be smaller than 16 MiB');
     this.words[word + encodedBytesAt] = encodedBytes;
     this.words[word + keyBytesAt] = keyBytes;
     this.setGathering(word, 0, 0);

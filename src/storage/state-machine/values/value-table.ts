@@ -203,7 +203,7 @@ export class ValueTable {
     const word = wordOf(reference);
     const at = segment.valueAt(word);
     if (isRecordIntact(segment.bytes, segment.keyAt(word), at, at + segment.encodedBytes(word))) return true;
-    assert(!this.isUnwritten(reference), 'memory keeps what was written to it');
+    assert(!this.isUnwritten(reference), 'an unflushed record in memory must be intact');
     this.drop(reference);
     return false;
   }
@@ -328,7 +328,7 @@ export class ValueTable {
     const segment = this.arena.segmentOf(reference);
     const word = wordOf(reference);
     if (segment.gathering(word) === into.number) return;
-    assert(into.writing === undefined, 'nothing gathers where writing has begun');
+    assert(into.writing === undefined, 'cannot add to a batch that is being written');
     this.takeOut(segment, word);
     segment.setGathering(word, into.number, into.references.push(reference) - 1);
     into.bytes += segment.recordBytes(word);
@@ -342,7 +342,7 @@ export class ValueTable {
 
   private gathered(number: number): GatheredValues {
     const gathered = this.gatherings[number];
-    assert(gathered !== undefined, 'a record is in a gathering that has not ended');
+    assert(gathered !== undefined, 'the record must belong to an unfinished batch');
     return gathered;
   }
 
@@ -359,7 +359,7 @@ export class ValueTable {
   /** Puts up to `count` more records into the batch, and returns the unused part of `count`. */
   write(gathered: GatheredValues, count: number): number {
     const { references, writing } = gathered;
-    assert(writing !== undefined, 'writing has begun');
+    assert(writing !== undefined, 'the write of the batch must have begun');
     const begin = writing.next;
     const end = Math.min(references.length, begin + count);
     for (; writing.next < end; writing.next++) {

@@ -121,8 +121,8 @@ test('pitfall 35: a file that is corrupt in the middle stays unmodified across r
   const before = disk.image().get(segment) as Buffer;
   for (let restart = 0; restart < 3; restart++) {
     const wal = await openLog(disk, { segmentBytes });
-    t.regex(wal.recovered.get(one)?.damage ?? '', /does not read/);
-    t.regex(wal.recovered.get(two)?.damage ?? '', /does not read/);
+    t.regex(wal.recovered.get(one)?.damage ?? '', /is unreadable/);
+    t.regex(wal.recovered.get(two)?.damage ?? '', /is unreadable/);
     t.deepEqual(disk.image().get(segment), before);
     wal.appendHardState(two, { currentTerm: 100 + restart, votedFor: replicaId(1), commitIndex: 0 });
     await committed(wal);
@@ -169,6 +169,6 @@ test('a last batch that goes missing below a known commit index is damage, not a
   disk.flipBit(path, bytes.lastIndexOf('b') * 8);
   disk.crash();
   const { recovered } = await openLog(disk);
-  t.regex(recovered.get(one)?.damage ?? '', /known committed/);
+  t.regex(recovered.get(one)?.damage ?? '', /but entry \d+ was committed/);
   t.is(recovered.get(two)?.damage, undefined);
 });

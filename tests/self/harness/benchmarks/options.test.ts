@@ -134,7 +134,7 @@ test('invalid options are rejected', (t) => {
     [['--peers', 'redis'], /no redis/],
     [['--peers', 'etcd', '--nats-js'], /--nats-js needs one of the peers/],
     [['--repeats', '0'], /--repeats/],
-    [['--seconds', 'long'], /not a duration/],
+    [['--seconds', 'long'], /invalid duration/],
     [['-o', 'xml'], /xml/],
     [['--fast'], /--fast/],
     [['extra'], /extra/],

@@ -45,7 +45,7 @@ test('a time whose zone is unknown is refused', (t) => {
     t.throws(() => read(`2026-12-18T10:15:00${zone}`), { message: /end it with Z, or with an offset/ }, zone);
   }
   for (const text of ['', '2026-12-18', 'yesterday', '20261218', '2026-12-18 10:15 PM']) {
-    t.throws(() => read(text), { message: /^--at is a time such as/ }, text);
+    t.throws(() => read(text), { message: /^--at must be a time such as/ }, text);
   }
 });
 

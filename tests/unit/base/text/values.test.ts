@@ -29,9 +29,10 @@ test('durations are read as people write them; a plain number is seconds', (t) =
   const cases = { ...short, ...long, ...words, '1s500ms': 1500, ' 7 ': 7000 };
   for (const [text, ms] of Object.entries(cases)) t.is(parseDuration(text), ms, text);
   for (const text of ['', 's', '-1s', '1h30', '1h,30m', '5y', '5M', 'Infinity', '1e3', '1h-30m', 'h1']) {
-    t.throws(() => parseDuration(text), { message: /not a duration/ }, text);
+    t.throws(() => parseDuration(text), { message: /invalid duration/ }, text);
   }
-  for (const text of ['0', '0ms', '0.0001s']) t.throws(() => parseDuration(text), { message: /at least 1ms/ }, text);
+  for (const text of ['0', '0ms', '0.0001s'])
+    t.throws(() => parseDuration(text), { message: /the minimum is 1ms/ }, text);
 });
 
 test('counts are whole numbers within bounds', (t) => {
@@ -77,7 +78,7 @@ test('sizes are parsed in every unit, and formatted so that they parse again', (
   };
   for (const [text, bytes] of Object.entries(cases)) t.is(parseSize(text), bytes, text);
   for (const text of ['', 'MB', '-1MB', '1e6', '64iB', '1 2MB', 'Infinity', '64MiBs', '1Gbit', '8PiB', '1MB/s']) {
-    t.throws(() => parseSize(text), { message: /not a size/ }, text);
+    t.throws(() => parseSize(text), { message: /invalid size/ }, text);
   }
   t.throws(() => parseSize('512m'), { message: /m is ambiguous: write 512MB or 512MiB/ });
   for (const text of ['1,5G', '1,500G']) t.throws(() => parseSize(text), { message: /a comma is ambiguous/ });
@@ -111,12 +112,14 @@ test('a value formatted for input parses back to the same value', (t) => {
 test('switches, weights and names are parsed, or refused with the expected form', (t) => {
   for (const text of ['on', 'true', 'YES', '1']) t.true(parseSwitch(text, 'x'));
   for (const text of ['off', 'false', 'no', '0']) t.false(parseSwitch(text, 'x'));
-  t.throws(() => parseSwitch('2', 'x'), { message: 'x is on or off, not 2' });
-  t.throws(() => parseSwitch('', 'x'), { message: 'x is on or off, not empty' });
+  t.throws(() => parseSwitch('2', 'x'), { message: 'x must be on or off, not 2' });
+  t.throws(() => parseSwitch('', 'x'), { message: 'x must be on or off, not empty' });
   t.is(parseWeight('0.5', '--weight'), 0.5);
   for (const text of ['0', '-1', '1001', '', '1e2', 'NaN']) {
     t.throws(() => parseWeight(text, '--weight'), { message: /above 0 and at most 1000/ }, text);
   }
   t.is(parseNodeId('n4', 'x'), nodeId('n4'));
-  t.throws(() => parseNodeId('N 4', 'the node'), { message: /the node: "N 4" is no node id: lower-case/ });
+  t.throws(() => parseNodeId('N 4', 'the node'), {
+    message: /the node: "N 4" is not a valid node id: use up to 63 lower-case/,
+  });
 });

@@ -60,10 +60,10 @@ test('a TTL without a unit is refused, and the error names the unit', (t) => {
   const { append = () => Promise.resolve(), incr = append } = writes;
   return refuses(t, { append, incr }, [
     [{ ttl: '1h' }, 'unknown option ttl; did you mean ttlMs (milliseconds)?'],
-    [{ ttlMs: '1h' }, 'ttlMs is a number of milliseconds, not the text "1h"'],
+    [{ ttlMs: '1h' }, 'ttlMs must be a number of milliseconds, not the text "1h"'],
     [
       { expires: 5 },
-      'unknown option expires; known here: ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl, field, strict, context, writeQuorum',
+      'unknown option expires; expected one of: ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl, field, strict, context, writeQuorum',
     ],
   ]);
 });
@@ -71,25 +71,25 @@ test('a TTL without a unit is refused, and the error names the unit', (t) => {
 test('only a put takes a lease', async (t) => {
   const { put = () => Promise.resolve(), append = put } = writes;
   await refuses(t, { put }, [
-    [{ lease: 5 }, 'lease is text or bytes, not 5'],
-    [{ leaseRevision: '1' }, 'leaseRevision is a number, not the text "1"'],
+    [{ lease: 5 }, 'lease must be text or bytes, not 5'],
+    [{ leaseRevision: '1' }, 'leaseRevision must be a number, not the text "1"'],
   ]);
   const known =
     'ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, keepTtl, field, strict, context, writeQuorum';
-  await refuses(t, { append }, [[{ lease: '{a}/b' }, `unknown option lease; known here: ${known}`]]);
+  await refuses(t, { append }, [[{ lease: '{a}/b' }, `unknown option lease; expected one of: ${known}`]]);
 });
 
 test('a write option of the wrong type is refused', (t) =>
   refuses(t, writes, [
-    [{ ifRevision: '1' }, 'ifRevision is a number, not the text "1"'],
-    [{ ifRevision: null }, 'ifRevision is a number, not null'],
-    [{ ifAbsent: 'yes' }, 'ifAbsent is true or false, not the text "yes"'],
-    [{ ifAbsent: 1 }, 'ifAbsent is true or false, not 1'],
-    [{ ifValue: 'text' }, 'ifValue is bytes, such as Buffer.from("text"), not the text "text"'],
-    [{ requestId: 17 }, 'requestId is text, not 17'],
-    [{ timeoutMs: '5000' }, 'timeoutMs is a number of milliseconds, not the text "5000"'],
-    [3600, 'options are an object, not 3600'],
-    [null, 'options are an object, not null'],
+    [{ ifRevision: '1' }, 'ifRevision must be a number, not the text "1"'],
+    [{ ifRevision: null }, 'ifRevision must be a number, not null'],
+    [{ ifAbsent: 'yes' }, 'ifAbsent must be true or false, not the text "yes"'],
+    [{ ifAbsent: 1 }, 'ifAbsent must be true or false, not 1'],
+    [{ ifValue: 'text' }, 'ifValue must be bytes, such as Buffer.from("text"), not the text "text"'],
+    [{ requestId: 17 }, 'requestId must be text, not 17'],
+    [{ timeoutMs: '5000' }, 'timeoutMs must be a number of milliseconds, not the text "5000"'],
+    [3600, 'options must be an object, not 3600'],
+    [null, 'options must be an object, not null'],
   ]));
 
 test('a delete takes no TTL', (t) => {
@@ -104,14 +104,14 @@ test('a read takes no conditions, and only known consistency levels', (t) =>
     [{ consistancy: 'one' }, 'unknown option consistancy; did you mean consistency?'],
     [{ consistency: 'linearisable' }, 'unknown consistency linearisable; did you mean linearizable?'],
     [{ maxStaleness: 5 }, 'unknown option maxStaleness; did you mean maxStalenessMs (milliseconds)?'],
-    [{ available: 'yes' }, 'available is true or false, not the text "yes"'],
+    [{ available: 'yes' }, 'available must be true or false, not the text "yes"'],
   ]));
 
 test('a misspelt bound does not become a scan of the whole bucket', (t) =>
   refuses(t, scans, [
     [{ prefx: Buffer.from('a') }, 'unknown option prefx; did you mean prefix?'],
-    [{ prefix: 'a' }, 'prefix is bytes, such as Buffer.from("text"), not the text "a"'],
-    [{ limit: '5' }, 'limit is a number, not the text "5"'],
+    [{ prefix: 'a' }, 'prefix must be bytes, such as Buffer.from("text"), not the text "a"'],
+    [{ limit: '5' }, 'limit must be a number, not the text "5"'],
     [{ consistency: 'linearisable' }, 'unknown consistency linearisable; did you mean linearizable?'],
     [{ consistency: 'one', maxStalenessMs: 5 }, 'maxStalenessMs does not apply to a scan'],
     [{ stallTimeout: 5 }, 'unknown option stallTimeout; did you mean stallTimeoutMs (milliseconds)?'],
@@ -155,7 +155,7 @@ test('a grant takes its TTL before its options, and a batch has no options besid
     [client.grant('default', '{a}', 1000, { ttlMs: 5 }), /^ttlMs must be passed to grant as an argument/],
     [
       client.batch('default', [{ op: 'delete', key: 'k' }], ...([{ ifRevision: 1 }] as never as [])),
-      /no option ifRevision$/,
+      /does not accept the option ifRevision$/,
     ],
     [client.batch('default', { op: 'delete', key: 'k' } as never), /^operations must be an array, not an object$/],
     [client.getTogether('default', ['k'], { field: 'f' } as never), /^unknown option field/],
@@ -211,12 +211,12 @@ test('an invalid operation in a batch fails alone', async (t) => {
     [{ op: 'put', key: 'k', value: 'v', option: {} }, /^unknown field option; did you mean options\?$/],
     [{ op: 'put', key: 'k' }, /^the value must be a string or bytes, not undefined$/],
     [{ op: 'touch', key: 'k', ttl: 5 }, /^unknown field ttl; /],
-    [{ op: 'incr', key: 'k', by: '5' }, /^by is a number, not the text "5"$/],
+    [{ op: 'incr', key: 'k', by: '5' }, /^by must be a number, not the text "5"$/],
     [{ op: 'delete', key: 'k', value: 'v' }, /^unknown field value; /],
     [{ op: 'delete', key: 'k', options: { ttlMs: 5 } }, /^ttlMs means nothing to a deletion$/],
     [{ op: 'get', key: 'k', options: { ifValue: Buffer.from('v') } }, /^ifValue means nothing to a read$/],
     [{ op: 'putt', key: 'k', value: 'v' }, /^unknown operation putt; did you mean put\?$/],
-    [{ op: 'get', key: 'k', options: null }, /^options are an object, not null$/],
+    [{ op: 'get', key: 'k', options: null }, /^options must be an object, not null$/],
     [null, /^each operation of a batch must be an object$/],
   ];
   const right: BatchOperation = { op: 'put', key: 'right', value: 'v', options: { ifRevision: 0 } };
@@ -243,7 +243,7 @@ test('connecting with unknown options fails, and closes a bus that the client ow
   const clock = new VirtualClock();
   for (const [options, message] of [
     [{ cluster: 'test', timeout: 5 }, /^unknown option timeout; did you mean timeoutMs \(milliseconds\)\?$/],
-    [{ cluster: 'test', timeoutMs: '5s' }, /^timeoutMs is a number of milliseconds, not the text "5s"$/],
+    [{ cluster: 'test', timeoutMs: '5s' }, /^timeoutMs must be a number of milliseconds, not the text "5s"$/],
     [{ cluster: 'test', maxInflight: 5 }, /^unknown option maxInflight; did you mean maxInFlight\?$/],
     [{ clutser: 'test' }, /^unknown option clutser; did you mean cluster\?$/],
     [{}, /^the option cluster is required$/],
@@ -269,11 +269,11 @@ test('NATS connection options are validated, and no error message contains a pas
   for (const [options, message] of [
     [{ servers: undefined }, 'the option servers is required'],
     [{ pass: 'secret' }, 'unknown option pass; did you mean password?'],
-    [{ password: ['secret'] }, 'password is text, not object'],
-    [{ servers: 'nats://me:secret@127.0.0.1' }, 'servers is a list of addresses, not string'],
+    [{ password: ['secret'] }, 'password must be text, not object'],
+    [{ servers: 'nats://me:secret@127.0.0.1' }, 'servers must be a list of addresses, not string'],
     [{ timeoutMs: 5 }, 'unknown option timeoutMs; did you mean connectTimeoutMs (milliseconds)?'],
     [{ tls: { cafile: 'ca.pem' } }, 'unknown option cafile; did you mean caFile?'],
-    [{ tls: 'ca.pem' }, 'tls is an object, not string'],
+    [{ tls: 'ca.pem' }, 'tls must be an object, not string'],
   ] as const) {
     t.is(wrongNatsOption({ ...given, ...options } as never)?.message, message);
   }

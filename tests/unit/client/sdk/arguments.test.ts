@@ -56,28 +56,28 @@ const refusals: readonly (readonly [call: (started: Started) => unknown, message
   [({ store }) => store.bucket('default', { codec: json() }).put('k', Number.NaN), /^cannot encode NaN as JSON$/],
   [({ bucket }) => bucket.getMany(wrong('abc')), /^keys must be an array, not the text "abc"$/],
   [({ bucket }) => bucket.getTogether(wrong(new Set(['a']))), /^keys must be an array, not a Set$/],
-  [({ bucket }) => bucket.put('k', 'v', wrong({ lease: {} })), /^lease is a lease returned by bucket.lease/],
+  [({ bucket }) => bucket.put('k', 'v', wrong({ lease: {} })), /^lease must be a lease returned by bucket.lease/],
   [
     ({ bucket }) => bucket.put('k', 'v', wrong({ lease: Promise.resolve() })),
-    /^lease is a lease returned by bucket.lease, not a Promise$/,
+    /^lease must be a lease returned by bucket.lease, not a Promise$/,
   ],
-  [({ bucket }) => bucket.put('k', 'v', wrong(new Map([['ifAbsent', true]]))), /^options are an object, not a Map$/],
-  [({ bucket }) => bucket.put('k', 'v', wrong(new Date())), /^options are an object, not a Date$/],
+  [({ bucket }) => bucket.put('k', 'v', wrong(new Map([['ifAbsent', true]]))), /^options must be an object, not a Map$/],
+  [({ bucket }) => bucket.put('k', 'v', wrong(new Date())), /^options must be an object, not a Date$/],
   [({ bucket }) => bucket.touch('k', wrong({ ttl: '1h' })), /^invalid duration: an object/],
   [({ bucket }) => bucket.touch('k', wrong(undefined)), /^invalid duration: undefined/],
-  [({ bucket }) => bucket.update('k', wrong('v')), /^the second argument of update is a function, not the text "v"$/],
-  [({ bucket }) => bucket.count({ timeout: Number.NaN }), /^timeout is a duration, .* not NaN$/],
-  [({ bucket }) => bucket.lock(wrong(undefined)), /^the name is text, not undefined$/],
-  [({ bucket }) => bucket.lock('a', { wait: Number.NaN }), /^wait is a duration/],
-  [({ bucket }) => bucket.transaction(...surplus([{ requestId: 'a' }])), /takes no option requestId$/],
+  [({ bucket }) => bucket.update('k', wrong('v')), /^the second argument of update must be a function, not the text "v"$/],
+  [({ bucket }) => bucket.count({ timeout: Number.NaN }), /^timeout must be a duration, .* not NaN$/],
+  [({ bucket }) => bucket.lock(wrong(undefined)), /^the name must be text, not undefined$/],
+  [({ bucket }) => bucket.lock('a', { wait: Number.NaN }), /^wait must be a duration/],
+  [({ bucket }) => bucket.transaction(...surplus([{ requestId: 'a' }])), /does not accept the option requestId$/],
   [
     ({ store }) => store.bucket('default').put('k', 'v', wrong({ ifValue: [1] })),
     /ifValue must be a string or bytes, not a list$/,
   ],
   [({ store }) => store.bucket('default', wrong({ codek: text })), /^unknown option codek; did you mean codec\?$/],
-  [({ store }) => store.bucket('default', wrong({ codec: json })), /^codec is a codec .* not a function$/],
+  [({ store }) => store.bucket('default', wrong({ codec: json })), /^codec must be a codec .* not a function$/],
   [({ store }) => store.bucket('default', wrong(json())), /^encode is part of a codec/],
-  [({ store }) => store.bucket(wrong(undefined)), /^the name of a bucket is text, not undefined$/],
+  [({ store }) => store.bucket(wrong(undefined)), /^the name of a bucket must be text, not undefined$/],
   [({ store }) => store.admin.createBucket('a', wrong({ op: 'removeBucket' })), /^unknown setting op/],
   [
     ({ store }) => store.admin.createBucket('a', wrong({ name: 'b' })),
@@ -87,22 +87,22 @@ const refusals: readonly (readonly [call: (started: Started) => unknown, message
     ({ store }) => store.admin.createBucket('a', wrong({ histroy: 5 })),
     /^unknown setting histroy; did you mean history/,
   ],
-  [({ store }) => store.admin.createBucket('a', wrong({ ttl: null })), /^ttl is a duration/],
+  [({ store }) => store.admin.createBucket('a', wrong({ ttl: null })), /^ttl must be a duration/],
   [
     ({ store }) => store.admin.createIndex('a', 'i', '$', wrong({ uniqe: true })),
     /^unknown option uniqe; did you mean unique/,
   ],
-  [({ store }) => store.admin.createIndex('a', 'i', '$', wrong({ unique: 'true' })), /^unique is true or false/],
+  [({ store }) => store.admin.createIndex('a', 'i', '$', wrong({ unique: 'true' })), /^unique must be true or false/],
   [
     ({ store }) => store.admin.removeBucket('a', ...surplus([{ ifEmpty: true }])),
-    /^removeBucket takes no option ifEmpty$/,
+    /^removeBucket does not accept the option ifEmpty$/,
   ],
   [
     ({ store }) => store.admin.nodeStatus('n1', wrong({ timeout: 5 })),
-    /^timeoutMs is a number of milliseconds, not an object$/,
+    /^timeoutMs must be a number of milliseconds, not an object$/,
   ],
-  [({ store }) => store.admin.map(wrong('5s')), /^timeoutMs is a number of milliseconds, not the text "5s"$/],
-  [({ store }) => store.admin.transferLeader(wrong('1'), 'n1'), /^shardId is a number, not the text "1"$/],
+  [({ store }) => store.admin.map(wrong('5s')), /^timeoutMs must be a number of milliseconds, not the text "5s"$/],
+  [({ store }) => store.admin.transferLeader(wrong('1'), 'n1'), /^shardId must be a number, not the text "1"$/],
 ];
 
 for (const [call, message] of refusals) {
@@ -185,7 +185,7 @@ test('connect reads its options as the callback of Array.map', async (t) => {
 test('a numeric id names a lock or an election, as its digits do', (t) => {
   t.is(leaderKey(wrong(42)), leaderKey('42'));
   t.is(leaderKey(wrong(42n)), leaderKey('42'));
-  t.throws(() => leaderKey(wrong(Number.NaN)), { message: /the name is text, not NaN/ });
+  t.throws(() => leaderKey(wrong(Number.NaN)), { message: /the name must be text, not NaN/ });
 });
 
 test('a codec that uses `this` encodes the changes of an edit, the bounds of a scan and a condition', async (t) => {

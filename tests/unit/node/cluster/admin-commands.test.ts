@@ -88,7 +88,7 @@ test('join: a cluster has no more nodes than its failure detector can watch', (t
     full = { ...full, nodes: [...full.nodes, ...(orders.join(full, joining(`m${full.nodes.length}`))?.nodes ?? [])] };
   full = after(full, orders.join(full, joining('last')));
   t.is(orders.join(full, joining('last')), undefined);
-  t.throws(() => orders.join(full, joining('n5')), { code: 'BAD_REQUEST', message: /at most 1024 nodes/ });
+  t.throws(() => orders.join(full, joining('n5')), { code: 'BAD_REQUEST', message: /maximum of 1024 nodes/ });
 });
 
 test('drain: the node is draining; a repeat changes nothing', (t) => {
@@ -114,6 +114,12 @@ test('drain: refused if too few nodes would remain for the replicas; an empty no
     'NOT_FOUND',
   );
   t.is(nodeIn(after(be(four, n3, 'down'), orders.drain(be(four, n3, 'down'), 'n4')), n4)?.condition, 'draining');
+});
+
+test('drain: the refusal compares the nodes that would remain with the replication factor', (t) => {
+  t.throws(() => orders.drain(be(four, n4, 'down'), 'n2'), {
+    message: 'cannot drain n2: that would leave 2 nodes up, fewer than the replication factor of 3. Add a node first',
+  });
 });
 
 test('drain: a node that is down may be drained, so that it is not waited for', (t) => {
@@ -303,8 +309,8 @@ test('settings: a level pins the cluster, never below the current level or above
   t.is(after(risen, orders.settings(risen, { level: 2 })).settings.level, 2);
   t.is(after(risen, orders.settings(risen, { level: 0 })).settings.level, 0);
   for (const [map, level, reason] of [
-    [risen, 1, /feature level 2, and that never falls: it cannot be held at 1/],
-    [four, newestFeatureLevel + 1, /greatest feature level there is in this version is \d+, not \d+/],
+    [risen, 1, /cannot hold the feature level at 1: the cluster is already at 2/],
+    [four, newestFeatureLevel + 1, /level must be at most \d+, the highest feature level of this version, not \d+/],
   ] as const) {
     t.regex(t.throws(() => orders.settings(map, { level })).message, reason);
   }

@@ -109,7 +109,7 @@ test('a failed report is logged once and resent, and an older cluster is not a f
   await archive(1);
   t.deepEqual<unknown, unknown>([seen.failures, seen.requests], [['no manager'], [reportOf('backup', 10_000)]]);
   for (const error of [
-    new RingraftError('CONFIG', 'recording a backup needs feature level 15'),
+    new RingraftError('CONFIG', 'recording a backup requires feature level 15: finish upgrading the nodes'),
     new RingraftError('BAD_REQUEST', 'a request to the manager: unknown operation "recordBackup"; there are report'),
   ]) {
     const older = reporting();

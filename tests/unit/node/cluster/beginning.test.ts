@@ -54,7 +54,9 @@ test('the directory is marked before the map is saved: joining, found by an empt
 });
 
 test('a node that does not support the level does not start', async (t) => {
-  const refusal = ['CONFIG cluster test has feature level 2, this kvd speaks 1: start a newer version of it'];
+  const refusal = [
+    'CONFIG cluster test has feature level 2, but this kvd supports only 1: upgrade kvd, or unset RINGRAFT_MAX_LEVEL',
+  ];
   t.deepEqual(await begin(join, 1), refusal);
   t.deepEqual(await begin(found, 1), refusal);
   t.deepEqual(await begin(found, 1, risen), refusal);

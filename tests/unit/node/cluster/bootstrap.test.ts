@@ -191,17 +191,17 @@ test('a configuration is compared with the bootstrap settings, not with later ch
   };
   t.is(refusal(aMap(8, [n1, n2, n3], { epoch: 0 })), 'accepted');
   t.is(refusal(aMap(8, [n1, n2, n4], { epoch: 0, settings: { ...founded.settings, maxMoves: 99 } })), 'accepted');
-  t.regex(refusal(aMap(5, [n1, n2, n3])), /shards: founded with 8, the configuration says 5/);
-  t.regex(refusal({ ...founded, replication: 5 }), /replication: founded with 3, the configuration says 5/);
+  t.regex(refusal(aMap(5, [n1, n2, n3])), /shards is 5, but was 8 at bootstrap/);
+  t.regex(refusal({ ...founded, replication: 5 }), /replication is 5, but was 3 at bootstrap/);
   const renamed = founded.buckets.map((bucket) => ({ ...bucket, name: 'other' }));
   t.is(refusal({ ...founded, buckets: renamed }), 'accepted', 'buckets come and go');
   t.regex(
     refusal({ ...founded, buckets: renamed }, { ...founded, epoch: 0 }),
-    /buckets: founded with default \(1\), .* says other \(1\)/,
+    /buckets is other \(1\), but was default \(1\) at bootstrap/,
     'but the founders must agree',
   );
   for (const name of Object.keys(usualTimings)) {
-    t.regex(refusal({ ...founded, raft: { ...usualTimings, [name]: 7 } }), new RegExp(`raft.${name}: .* says 7`));
+    t.regex(refusal({ ...founded, raft: { ...usualTimings, [name]: 7 } }), new RegExp(`raft.${name} is 7, but was`));
   }
 });
 
@@ -220,7 +220,7 @@ test('a cluster bootstrapped with a leaderless bucket starts at the feature leve
   const merging = { kind: 'siblings', writeQuorum: 1, readQuorum: 1, isStrict: false } as const;
   t.like(found('leaderless'), { level: 5, buckets: [{ mode: 'leaderless', merging }] });
   t.false('level' in found('consistent'), 'it rises once all nodes are there');
-  const message = /buckets: founded with carts \(1, siblings\), the configuration says carts \(1\)/;
+  const message = /buckets is carts \(1\), but was carts \(1, siblings\) at bootstrap/;
   t.throws(() => checkConfiguration(found('consistent'), found('leaderless')), { code: 'CONFIG', message });
 });
 

@@ -55,7 +55,7 @@ test('changes are announced from feature level 6 on, and not for leaderless buck
   for (const run of [() => createBucket(old, create), () => configureBucket(old, configure)]) {
     t.throws(run, {
       code: 'BAD_REQUEST',
-      message: /announce their changes need feature level 6, and the cluster has 5/,
+      message: /change announcements require feature level 6, but the cluster is at 5/,
     });
   }
   t.is(configureBucket(old, { ...configure, announce: false }), undefined, 'none is announced anyway');
@@ -68,7 +68,7 @@ test('changes are announced from feature level 6 on, and not for leaderless buck
   const kept = after(map, configureBucket(map, { op: 'configureBucket', name: 'loud', ttlMs: 5 }));
   t.true(kept.buckets.at(-1)?.announce, 'another setting changes');
   t.throws(() => createBucket(map, { ...create, name: 'x', mode: 'leaderless' }), {
-    message: /leaderless bucket announces no/,
+    message: /leaderless bucket cannot announce/,
   });
 });
 
@@ -82,7 +82,7 @@ test('createBucket: after the last id comes the first unused one; up to feature 
   );
   const full = aMap(1, [n1, n2, n3], { buckets, level: 2 });
   t.throws(() => createBucket(full, { op: 'createBucket', name: 'x' }), {
-    message: /at most 1000 buckets, and up to feature level 2 removed ones count: 1 are there, and the level is 2;/,
+    message: /maximum of 1000 buckets: it has 1, but removed ones count too below feature level 3, and it is at 2\./,
   });
   t.true(JSON.stringify(full).length < 250_000, 'so many fit into a message beside 4096 shards');
 });
@@ -92,7 +92,7 @@ test('createBucket: from feature level 3 on 1000 buckets at a time, and 65,534 i
     after(map, createBucket(map, { op: 'createBucket', name }));
   const buckets = Array.from({ length: 1000 }, (_, at) => aBucket({ id: bucketId(at + 1), name: `b${at}` }));
   const full = aMap(1, [n1, n2, n3], { buckets, level: 3 });
-  t.throws(() => createIn(full, 'x'), { message: /^a cluster has at most 1000 buckets: remove one/ });
+  t.throws(() => createIn(full, 'x'), { message: /^the cluster already has the maximum of 1000 buckets\. Remove one/ });
   const next = createIn(after(full, removeBucket(full, { op: 'removeBucket', name: 'b7' })), 'b7');
   t.is(next.buckets.length, 1000);
   t.deepEqual(next.buckets.at(-1), aBucket({ id: bucketId(1001), name: 'b7' }));
@@ -101,7 +101,9 @@ test('createBucket: from feature level 3 on 1000 buckets at a time, and 65,534 i
   const worn = aMap(1, [n1, n2, n3], { level: 3, removedBuckets: [[2, 0xfffd]] });
   const last = createIn(worn, 'last');
   t.is(last.buckets.at(-1)?.id, bucketId(0xfffe));
-  t.throws(() => createIn(last, 'x'), { message: /at most 65534 buckets in its life, and this one has had them/ });
+  t.throws(() => createIn(last, 'x'), {
+    message: /has used all 65534 bucket ids, and ids of removed buckets are not reused/,
+  });
   const gap = aMap(1, [n1, n2, n3], {
     level: 3,
     removedBuckets: [
@@ -177,20 +179,35 @@ test('the quorums of a leaderless bucket change while it is in use, and unnamed 
 test('incompatible settings are refused with a message that says what to do', (t) => {
   const mode = 'leaderless';
   const wrong: readonly (readonly [RequestedBucketSettings, RegExp])[] = [
-    [{ merge: 'set' }, /^merge is for leaderless buckets, which are created with mode leaderless$/],
-    [{ mode: 'available', strict: false }, /^strict is for leaderless buckets/],
-    [{ mode, defaultLevel: 'quorum' }, /takes no default level/],
-    [{ mode, writeQuorum: 4 }, /^writeQuorum is at most 3, the replicas of a key, not 4$/],
-    [{ mode, readQuorum: 4 }, /^readQuorum is at most 3/],
+    [
+      { merge: 'set' },
+      /^merge applies only to leaderless buckets\. Omit it, or create the bucket with mode leaderless$/,
+    ],
+    [{ mode: 'available', strict: false }, /^strict applies only to leaderless buckets/],
+    [{ mode, defaultLevel: 'quorum' }, /cannot have a default consistency level/],
+    [{ mode, writeQuorum: 4 }, /^writeQuorum must be at most the replication factor, 3, not 4$/],
+    [{ mode, readQuorum: 4 }, /^readQuorum must be at most the replication factor, 3/],
   ];
   for (const [wish, message] of wrong) t.throws(() => create(wish), { code: 'BAD_REQUEST', message });
   const changes: readonly (readonly [RequestedBucketSettings, RequestedBucketSettings, RegExp])[] = [
-    [{}, { mode }, /^bucket carts has mode consistent for good: create another one with mode leaderless$/],
-    [{ mode }, { mode: 'available' }, /has mode leaderless for good: create another one with mode available$/],
-    [{ mode }, { merge: 'map' }, /^bucket carts merges as siblings for good: create another one with merge map$/],
-    [{ mode }, { defaultLevel: 'one' }, /takes no default level/],
-    [{ mode }, { writeQuorum: 4 }, /at most 3/],
-    [{}, { writeQuorum: 1 }, /^writeQuorum is for leaderless buckets/],
+    [
+      {},
+      { mode },
+      /^bucket carts has mode consistent, which cannot be changed to leaderless\. Create another bucket with mode leaderless$/,
+    ],
+    [
+      { mode },
+      { mode: 'available' },
+      /has mode leaderless, which cannot be changed to available\. Create another bucket with mode available$/,
+    ],
+    [
+      { mode },
+      { merge: 'map' },
+      /^bucket carts has merge siblings, which cannot be changed\. Create another bucket with merge map$/,
+    ],
+    [{ mode }, { defaultLevel: 'one' }, /cannot have a default consistency level/],
+    [{ mode }, { writeQuorum: 4 }, /at most the replication factor, 3/],
+    [{}, { writeQuorum: 1 }, /^writeQuorum applies only to leaderless buckets/],
   ];
   for (const [made, wish, message] of changes) {
     const map = create(made);
@@ -199,14 +216,14 @@ test('incompatible settings are refused with a message that says what to do', (t
 });
 
 test('below feature level 5 there is no leaderless bucket, and the refusal says where to look', (t) => {
-  const message = /^leaderless buckets need feature level 5, and the cluster has 4; kvctl cluster status says/;
+  const message = /^leaderless buckets require feature level 5, but the cluster is at 4\. Finish the upgrade/;
   t.throws(() => create({ mode: 'leaderless' }, { ...risen, level: 4 }), { code: 'BAD_REQUEST', message });
 });
 
 test('a history is kept from feature level 6 on, and never in a leaderless bucket', (t) => {
   const map = aMap(1, [n1, n2, n3], { buckets: [aBucket()], level: 5 });
   const order = { op: 'createBucket', name: 'notes', history: 3 } as const;
-  t.throws(() => createBucket(map, order), { message: /a history needs feature level 6, and the cluster has 5/ });
+  t.throws(() => createBucket(map, order), { message: /history requires feature level 6, but the cluster is at 5/ });
   t.throws(() => configureBucket(map, { op: 'configureBucket', name: 'default', history: 2 }), { message: /level 6/ });
   t.is(createBucket(map, { ...order, history: 1 }).buckets?.[0]?.history, undefined, 'one version is what all have');
   const next = after({ ...map, level: 6 }, createBucket({ ...map, level: 6 }, order));
@@ -214,7 +231,7 @@ test('a history is kept from feature level 6 on, and never in a leaderless bucke
   const off = configureBucket(next, { op: 'configureBucket', name: 'notes', history: 1 });
   t.is(off?.buckets?.[0]?.history, undefined);
   t.throws(() => createBucket(next, { op: 'createBucket', name: 'likes', mode: 'leaderless', history: 2 }), {
-    message: /a leaderless bucket takes no history: its writes have no order/,
+    message: /a leaderless bucket cannot keep a history\. Use a sharded or ordered bucket/,
   });
 });
 
@@ -230,7 +247,7 @@ test('a bucket takes the name, and the place, of another one in one change', (t)
   t.is(after(map, renameBucket(map, { ...order, to: 'then' })).buckets[1]?.name, 'then');
   t.is(renameBucket(map, { ...order, to: 'restored' }), undefined);
   t.throws(() => renameBucket(map, { ...order, to: 'A' }), { code: 'BAD_REQUEST' });
-  t.throws(() => renameBucket({ ...map, level: 9 }, order), { message: /from feature level 10 on/ });
+  t.throws(() => renameBucket({ ...map, level: 9 }, order), { message: /requires feature level 10,/ });
 });
 
 test('the labels of all buckets have at most 128 KiB, and need their feature level', (t) => {
@@ -247,7 +264,7 @@ test('the labels of all buckets have at most 128 KiB, and need their feature lev
   const freed = after(full, configureBucket(full, { op: 'configureBucket', name: 'b0', description: '' }));
   t.is(after(freed, createBucket(freed, create)).buckets.at(-1)?.description, 'x');
   t.throws(() => createBucket(aMap(1, [n1, n2, n3]), create), {
-    message: /description and metadata need feature level/,
+    message: /description and metadata require feature level/,
   });
 });
 
@@ -255,7 +272,9 @@ test('a maxValueBytes above 900,000 needs feature level 15', (t) => {
   const [old, current] = [aMap(1, [n1, n2, n3], { level: 14 }), aMap(1, [n1, n2, n3], { level: 15 })];
   const order = { op: 'createBucket', name: 'large' } as const;
   t.is(createBucket(old, { ...order, maxValueBytes: 900_000 }).buckets?.[0]?.maxValueBytes, 900_000);
-  t.throws(() => createBucket(old, { ...order, maxValueBytes: 900_001 }), { message: /900000 needs feature level 15/ });
+  t.throws(() => createBucket(old, { ...order, maxValueBytes: 900_001 }), {
+    message: /900000 requires feature level 15/,
+  });
   t.is(createBucket(current, { ...order, maxValueBytes: 2 ** 20 }).buckets?.[0]?.maxValueBytes, 2 ** 20);
 });
 
@@ -280,9 +299,9 @@ test('renewBuckets: one change gives the buckets new ids, with their settings an
   t.is(renewBuckets(next, order, 80), undefined, 'a retry changes nothing');
   t.throws(() => renewBuckets(map, { ...order, ids: [2, 4] }, 70), {
     code: 'BAD_REQUEST',
-    message: /copy is a mirror/,
+    message: /bucket copy: it is a mirror/,
   });
-  t.throws(() => renewBuckets({ ...map, level: 14 }, order, 70), { message: /from feature level 15 on/ });
+  t.throws(() => renewBuckets({ ...map, level: 14 }, order, 70), { message: /requires feature level 15,/ });
 });
 
 test('renewBuckets: a leaderless bucket begins at the new epoch, and has never been shared', (t) => {

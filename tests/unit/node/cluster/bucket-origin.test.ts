@@ -18,6 +18,7 @@ test('a bucket of this cluster or a sharded one is refused as the origin, and a 
     ];
   };
   for (const origin of ['KV_orders created 2025-03-01T10:00:00.123Z', 'KV_far created 1970-01-01T00:00:01.000Z'])
-    for (const command of commandsWith(origin)) t.throws(command, { code: 'BAD_REQUEST', message: /Ringraft answers/ });
+    for (const command of commandsWith(origin))
+      t.throws(command, { code: 'BAD_REQUEST', message: /served by Ringraft, not JetStream/ });
   for (const command of commandsWith('KV_orders created 2025-03-01T10:00:00.122Z')) t.notThrows(command);
 });

@@ -44,14 +44,14 @@ test('unnamed settings stay, and a policy is removed with its quota or cache sha
 test('incompatible settings are refused by name', (t) => {
   const refuses = (wish: RequestedBucketSettings, message: RegExp, map = cache): unknown =>
     t.throws(() => createBucket(map, { op: 'createBucket', name: 'other', ...wish }), { code: 'BAD_REQUEST', message });
-  refuses({ mode: 'leaderless', maxBytes: 1 }, /a leaderless bucket takes no maxBytes/);
-  refuses({ mode: 'leaderless', evict: 'lru' }, /a leaderless bucket takes no evict/);
-  refuses({ mirror: { from: 'far', bucket: 'b' }, maxBytes: 1 }, /a mirror takes no maxBytes/);
-  refuses({ evict: 'lru' }, /evict needs maxBytes/);
-  refuses({ cacheEvict: 'lru' }, /cacheEvict needs cacheShare/);
+  refuses({ mode: 'leaderless', maxBytes: 1 }, /maxBytes cannot be set on a leaderless bucket/);
+  refuses({ mode: 'leaderless', evict: 'lru' }, /evict cannot be set on a leaderless bucket/);
+  refuses({ mirror: { from: 'far', bucket: 'b' }, maxBytes: 1 }, /maxBytes cannot be set on a mirror/);
+  refuses({ evict: 'lru' }, /evict requires maxBytes/);
+  refuses({ cacheEvict: 'lru' }, /cacheEvict requires cacheShare/);
   const older = { ...mapWith({}), level: levelFor('caches') - 1 };
-  refuses({ maxBytes: 1 }, /need feature level 13/, older);
-  refuses({ cacheShare: 0.1, cacheEvict: 'auto' }, /need feature level 13/, older);
+  refuses({ maxBytes: 1 }, /require feature level 13/, older);
+  refuses({ cacheShare: 0.1, cacheEvict: 'auto' }, /require feature level 13/, older);
   for (const wrong of [{ evict: 'mru' }, { maxBytes: -1 }, { maxBytes: '1GiB' }]) {
     const order = Buffer.from(JSON.stringify({ op: 'createBucket', name: 'other', ...wrong }));
     t.throws(() => parseManagerRequest(order), { code: 'BAD_REQUEST', message: /(evict|maxBytes) must be/ });

@@ -161,7 +161,7 @@ test('once the level has risen each node is polled four times a minute; an older
   await fixture.clock.advance(15_000);
   t.is(fixture.map.level, 2);
   t.deepEqual(fixture.levels.problems(fixture.map, 1), [
-    'n3 speaks feature level 1, the cluster needs 2: it gets no data until its kvd is updated',
+    'n3 supports only feature level 1, but the cluster requires 2: it gets no data until you upgrade its kvd',
   ]);
   fixture.levels.stop();
   t.is(fixture.clock.armed, 0);

@@ -59,11 +59,11 @@ const joined = (map: ClusterMap, said: Said) =>
 
 test('replication is 1, 3 or 5, and needs that many nodes up', (t) => {
   t.is(resized(running(five), 5), 'done');
-  t.is(resized(running(five), 4), 'BAD_REQUEST replication cannot be 4');
+  t.is(resized(running(five), 4), 'BAD_REQUEST replication must be 1, 3 or 5, not 4');
   const map = after(running(five), orders.drain(running(five), 'n5'));
   t.is(
     resized(map, 5),
-    'BAD_REQUEST replication stays 3: 5 replicas need as many nodes that are up, there are 4. Add nodes first',
+    'BAD_REQUEST cannot change the replication factor to 5: the cluster has only 4 nodes up. Add nodes first',
   );
 });
 
@@ -72,10 +72,10 @@ test("replication stays if a leaderless bucket's quorums would not fit, or a str
     running(five, replication, { mode: 'leaderless', ...wish });
   t.regex(
     resized(leaderless({ writeQuorum: 1 }), 1),
-    /stays 3: leaderless bucket carts writes to 1 nodes and reads from 2/,
+    /factor to 1: leaderless bucket carts has write quorum 1 and read quorum 2/,
   );
   t.is(resized(leaderless({ writeQuorum: 1, readQuorum: 1 }), 1), 'done');
-  t.regex(resized(leaderless({ strict: true }), 5), /stays 3: strict bucket carts .* could miss a write/);
+  t.regex(resized(leaderless({ strict: true }), 5), /factor to 5: strict bucket carts .* could miss a write/);
   t.is(resized(leaderless({ strict: true, writeQuorum: 3, readQuorum: 3 }), 5), 'done');
   t.is(resized(leaderless({ strict: true }, 1), 3), 'done');
 });
@@ -88,7 +88,8 @@ test('changes that older nodes would handle differently wait for the feature lev
     () => orders.setNode(map, { op: 'setNode', node: 'n1', host: 'm1' }),
     () => joined(map, { region: 'eu' }),
   ];
-  for (const order of all) t.regex(answer(order), /^BAD_REQUEST .* needs feature level 13, and the cluster has 12/);
+  for (const order of all)
+    t.regex(answer(order), /^BAD_REQUEST .* requires feature level 13, but the cluster is at 12/);
   t.is(founded(onHosts('a', 'b', 'c')).level, levelFor('hostsAndRegions'));
 });
 
@@ -114,7 +115,7 @@ test('a shard that is gaining replicas cannot be stopped or moved manually', (t)
   t.like(growing.system, { adding: 2, leaving: [] });
   t.regex(
     answer(() => orders.cancelMove(growing, 0, undefined)),
-    /^CONFLICT .* gets the 5 replicas that were ordered/,
+    /^CONFLICT .* is part of the change to replication factor 5/,
   );
 });
 
@@ -128,11 +129,11 @@ test('hosts and regions are set, validated and removed', (t) => {
   t.deepEqual(after(named, set(named, { host: '', region: '' })).nodes, map.nodes);
   t.regex(
     answer(() => set(map, { host: 'M 1' })),
-    /^BAD_REQUEST a host is lower-case/,
+    /^BAD_REQUEST invalid host ".*": use up to 63 lower-case/,
   );
   t.regex(
     answer(() => joined(map, { region: 'E.U' })),
-    /^BAD_REQUEST a region is lower-case/,
+    /^BAD_REQUEST invalid region ".*": use up to 63 lower-case/,
   );
   t.like(joined(map, { host: 'm2', region: 'us' })?.nodes?.[0], { host: 'm2', region: 'us' });
   t.regex(

@@ -44,29 +44,31 @@ test('an invalid index definition is refused', (t) => {
   const refused = (run: () => unknown, code: string, message: RegExp) => t.throws(run, { code, message });
   refused(() => createIndex(map, create('email', '$.email', 'carts')), 'BAD_REQUEST', /carts is leaderless/);
   refused(() => createIndex(map, create('email', '$.email', 'nowhere')), 'NOT_FOUND', /no bucket "nowhere"/);
-  refused(() => createIndex(map, create('e=1', '$.email')), 'BAD_REQUEST', /is named with/);
+  refused(() => createIndex(map, create('e=1', '$.email')), 'BAD_REQUEST', /invalid index name "e=1"/);
   refused(() => createIndex(map, create('email', 'email')), 'BAD_REQUEST', /invalid index path/);
-  refused(() => createIndex(first, create('email', '$.mail')), 'CONFLICT', /over \$\.email/);
+  refused(() => createIndex(first, create('email', '$.mail')), 'CONFLICT', /index email on \$\.email/);
   refused(() => createIndex({ ...map, level: 6 }, create('email', '$.email')), 'BAD_REQUEST', /feature level 7/);
   refused(() => dropIndex(first, drop('mail')), 'NOT_FOUND', /it has email/);
   let full = map;
   for (let at = 0; at < maxIndexes; at++) full = after(full, createIndex(full, create(`i${at}`, '$.a')));
-  refused(() => createIndex(full, create('more', '$.a')), 'BAD_REQUEST', /at most 16/);
+  refused(() => createIndex(full, create('more', '$.a')), 'BAD_REQUEST', /maximum of 16/);
 });
 
 test('an index becomes unique in steps that cannot be skipped, and a plain index can become unique', (t) => {
   const unique = { ...create('email', '$.email'), unique: true };
-  t.throws(() => createIndex(map, unique), { message: /unique indexes need feature level 8, and the cluster has 7/ });
+  t.throws(() => createIndex(map, unique), {
+    message: /unique indexes require feature level 8, but the cluster is at 7/,
+  });
   const newer = { ...map, level: levelFor('uniqueIndexes') };
   const plain = after(newer, createIndex(newer, create('email', '$.email')));
   const set = (state: 'checking' | 'kept' | 'none') =>
     ({ op: 'setUnique', name: 'users', index: 'email', unique: state }) as const;
   const stateOf = ({ buckets }: ClusterMap) => buckets[0]?.indexes?.[0]?.unique;
-  t.throws(() => setUnique(plain, set('checking')), { message: /is not to be unique/ });
+  t.throws(() => setUnique(plain, set('checking')), { message: /is not a unique index/ });
   const building = after(plain, createIndex(plain, unique));
   t.is(stateOf(building), 'building');
   t.is(building.buckets[0]?.indexes?.[0]?.id, plain.buckets[0]?.indexes?.[0]?.id, 'it is the same index');
-  t.throws(() => setUnique(building, set('kept')), { message: /nobody has looked/ });
+  t.throws(() => setUnique(building, set('kept')), { message: /has not been checked for duplicate values/ });
   const checking = after(building, setUnique(building, set('checking')));
   const kept = after(checking, setUnique(checking, set('kept')));
   t.is(stateOf(kept), 'kept');
@@ -95,5 +97,5 @@ test('a cluster has at most 500 indexes', (t) => {
   let full: ClusterMap = { ...map, buckets };
   for (let at = 0; at < maxIndexesOfCluster; at++)
     full = after(full, createIndex(full, create(`i${at}`, '$.a', `b${at % buckets.length}`)));
-  t.throws(() => createIndex(full, create('more', '$.a', 'b31')), { code: 'BAD_REQUEST', message: /at most 500/ });
+  t.throws(() => createIndex(full, create('more', '$.a', 'b31')), { code: 'BAD_REQUEST', message: /maximum of 500/ });
 });

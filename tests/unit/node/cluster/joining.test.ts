@@ -19,7 +19,8 @@ function fixture() {
   const bus = new LocalBus(clock);
   const said: unknown[] = [];
   const stopping = new AbortController();
-  const logger: Logger = { ...silentLogger, warn: (fields) => said.push(fields.obstacle) };
+  const note: Logger['info'] = (fields) => said.push(fields.obstacle);
+  const logger: Logger = { ...silentLogger, info: note, warn: note };
   const requests: unknown[] = [];
   const name = { acquire: async () => {}, release: () => {} };
   const asked = joinCluster({ name, bus, clock, logger, cluster: 'test', node, stopping: stopping.signal });
@@ -59,7 +60,7 @@ test('transient refusals and unreadable responses are logged and retried', async
   answer(() => answers.shift() ?? JSON.stringify({ map }));
   t.deepEqual(await clock.until(asked), map);
   t.deepEqual(answers, []);
-  t.deepEqual(said, ['the manager gave an answer of another kind']);
+  t.deepEqual(said, ['the response of the manager contains no cluster map']);
 });
 
 test('a permanent refusal ends the join', async (t) => {

@@ -352,7 +352,7 @@ test('a leaderless bucket waits for a rising level, and is refused if a node is 
   const [created] = await asked(5);
   t.like(created, { done: true, bucket: { name: 'carts', mode: 'leaderless' } });
   const [refused, atMs] = await asked(4);
-  t.regex(messageOf(refused), /need feature level 5, and the cluster has \d/);
+  t.regex(messageOf(refused), /require feature level 5, but the cluster is at \d/);
   t.true(atMs < 1000, 'it is known by then that one is behind');
 });
 
@@ -470,7 +470,7 @@ test('unreadable records stop the node: no later term can repair them', async (t
   };
   new ManagerServer(parts).start();
   await clock.advance(500);
-  t.regex(String(fatal[0]), /record cluster of the system shard is not JSON/);
+  t.regex(String(fatal[0]), /record cluster of the system shard is not valid JSON/);
 });
 
 test('bucket commands are answered with the bucket once they are certain', async (t) => {

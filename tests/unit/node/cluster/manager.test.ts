@@ -184,7 +184,7 @@ test('without a target node no move starts, the view says why, and a new node is
   await fixture.clock.advance(4 * stepMs);
   t.deepEqual(fixture.moving, []);
   t.deepEqual(fixture.view().problems, [
-    '5 shards have a replica on a node that is gone or going, and nowhere to move it: 3 replicas need as many nodes that are up, there are 2',
+    'cannot move the replicas of 5 shards off nodes that are down or draining: the replication factor is 3, with only 2 nodes up. Start or add a node',
     'n3 is down',
   ]);
   fixture.watch.see(n4, 'alive');

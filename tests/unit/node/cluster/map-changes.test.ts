@@ -57,15 +57,15 @@ test('a change that does not follow the map is refused', (t) => {
 test('invalid maps are refused: duplicate nodes and replicas, replicas on unknown nodes, no replicas', (t) => {
   const wrong: readonly (readonly [ClusterMap, RegExp])[] = [
     [{ ...map, nodes: [...map.nodes, aMapNode(n1)] }, /a node is in the map twice/],
-    [moving(map, 1, [n1, n1, n2], []), /shard 1 is twice on a node/],
-    [moving(map, 1, [n1, n2, n3], [n3]), /shard 1 is twice on a node/],
-    [moving(map, 1, [n1, n2, n4], []), /shard 1 is on n4, which is not there/],
-    [moving(map, 1, [n1, n2], [n4]), /shard 1 is on n4, which is not there/],
+    [moving(map, 1, [n1, n1, n2], []), /shard 1 has two replicas on one node/],
+    [moving(map, 1, [n1, n2, n3], [n3]), /shard 1 has two replicas on one node/],
+    [moving(map, 1, [n1, n2, n4], []), /shard 1 is on n4, which is not in the map/],
+    [moving(map, 1, [n1, n2], [n4]), /shard 1 is on n4, which is not in the map/],
     [moving(map, systemShardId, [n4], []), /shard 0 is on n4/],
     [moving(map, 3, [], [n1]), /shard 3 has no replica/],
   ];
   for (const [each, message] of wrong) t.throws(() => checkMap(each), { message });
-  t.throws(() => applyChange(map, change({ removedNodes: [n3] })), { message: /n3, which is not there/ });
+  t.throws(() => applyChange(map, change({ removedNodes: [n3] })), { message: /n3, which is not in the map/ });
   t.notThrows(() => checkMap(map));
 });
 
@@ -79,7 +79,7 @@ test('from feature level 3 on the map remembers removed buckets by their ids alo
   const next = applyChange(raised, removal);
   t.deepEqual([next.buckets, next.removedBuckets], [map.buckets, [[5, 6]]]);
   t.throws(() => applyChange(next, change({ epoch: 4, buckets: [five] })), {
-    message: /bucket 5 was removed, and is there/,
+    message: /bucket 5 is both removed and live/,
   });
 });
 

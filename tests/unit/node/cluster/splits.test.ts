@@ -52,13 +52,13 @@ test('nothing is split below the feature level, or while its last split is in pr
   t.throws(() => split(begun, 1, 0x80000), { code: 'BUSY' });
   t.throws(() => split(begun, 2, 0x500000), { code: 'BUSY' });
   t.is(splitsDone(begun, new Map([[1 as ShardId, aReport(1)]])), undefined, 'the old half says nothing of the new one');
-  t.is(split(settled(begun), 2, 0x500000)?.summary, 'shard 2 into 2 and 3, by order');
+  t.is(split(settled(begun), 2, 0x500000)?.summary, 'shard 2 into 2 and 3, on request');
 });
 
 test('no half is narrower than 65,536 positions', (t) => {
-  t.throws(() => split(mapOf(1), 1, 0xffff), { message: /at 00010000 to ffff0000, not at 0000ffff$/ });
+  t.throws(() => split(mapOf(1), 1, 0xffff), { message: /from 00010000 to ffff0000, not at 0000ffff$/ });
   const narrow = settled(after(mapOf(1), split(mapOf(1), 1, 0x1ffff)));
-  t.throws(() => split(narrow, 1, 0x10000), { message: /^shard 1 is too narrow/ });
+  t.throws(() => split(narrow, 1, 0x10000), { message: /^shard 1 is too small to split/ });
 });
 
 test('a mirror with leaders prevents splits only below the level at which every node can follow across one', (t) => {

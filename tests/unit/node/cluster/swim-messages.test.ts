@@ -324,8 +324,8 @@ test('a full exchange of 1,000 members comes in parts that fit the bus', async (
 
 test('metadata that no node could read are refused when they are set', (t) => {
   const { detector } = setUp();
-  t.throws(() => detector.setFacts(factsOf({ zone: 'x'.repeat(200) })), { message: /facts that no node would read/ });
+  t.throws(() => detector.setFacts(factsOf({ zone: 'x'.repeat(200) })), { message: /invalid node metadata/ });
   t.throws(() => detector.setFacts(factsOf({ weight: Number.NaN })));
-  t.throws(() => setUp({ pingTimeoutMs: 500, periodMs: 500 }), { message: /time out in its period/ });
+  t.throws(() => setUp({ pingTimeoutMs: 500, periodMs: 500 }), { message: /shorter than the probe period/ });
   t.throws(() => setUp({ life: 0 }));
 });

@@ -33,9 +33,12 @@ test('formats that this version does not read, and other nodes, are refused by n
     const other = (fields: object): string => JSON.stringify({ formatVersion: 1, ...identity, ...fields });
     t.is(
       await refusal(other({ formatVersion: newer })),
-      `CORRUPT it has data format ${newer}, this kvd reads 1 to ${newer - 1}`,
+      `CORRUPT it has data format ${newer}, but this kvd reads only 1 to ${newer - 1}: upgrade kvd`,
     );
-    t.is(await refusal(other({ formatVersion: 0 })), `CORRUPT it has data format 0, this kvd reads 1 to ${newer - 1}`);
+    t.is(
+      await refusal(other({ formatVersion: 0 })),
+      `CORRUPT it has data format 0, but this kvd reads only 1 to ${newer - 1}: upgrade kvd`,
+    );
     t.regex(await refusal(other({ nodeId: 'n2' })), /^LOCKED it belongs to node n2 of cluster demo/);
-    t.regex(await refusal('{'), /^CORRUPT .* not readable as JSON/);
+    t.regex(await refusal('{'), /^CORRUPT .* not valid JSON/);
   }));

@@ -13,7 +13,7 @@ test('a node supports the newest level unless the variable names a lower one', (
 
 test('a value that is no level is refused', (t) => {
   for (const value of ['0', '-1', '1.5', 'newest', ' 1', String(newestFeatureLevel + 1)]) {
-    const message = `RINGRAFT_MAX_LEVEL is a feature level from 1 to ${newestFeatureLevel}, not ${value}`;
+    const message = `RINGRAFT_MAX_LEVEL must be a feature level from 1 to ${newestFeatureLevel}, not ${value}`;
     t.throws(() => flagsWith(value), { code: 'CONFIG', message });
   }
 });

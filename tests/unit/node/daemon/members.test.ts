@@ -38,7 +38,7 @@ test('siblings have the host that is given, or the name of the first', async (t)
   t.is((await membersFor('--node n1 --processes 2'))[1]?.first?.host, 'n1');
   t.is((await membersFor('--node n1 --processes 2', [{ id: 'n1', host: 'a' }]))[1]?.first?.host, 'a');
   t.is((await membersFor('--node n4 --join --cluster test --host b --processes 2'))[1]?.first?.host, 'b');
-  await t.throwsAsync(membersFor('--node n1 --host b'), { message: /--host goes with --join/ });
+  await t.throwsAsync(membersFor('--node n1 --host b'), { message: /--host requires --join/ });
 });
 
 test('siblings that are no longer requested leave, and nodes that merely have such a name are left alone', async (t) => {
@@ -57,10 +57,10 @@ test('a sibling in the configuration is a founding node, if it is on the same ho
   ];
   t.deepEqual(await rolesFor('--node n1 --processes 2', together), ['n1 first n1', 'n1-p2 founding n1-p2']);
   await t.throwsAsync(membersFor('--node n1', together, ['n1-p2/sibling']), {
-    message: /take it out of the configuration/,
+    message: /Remove it from "nodes" in the configuration/,
   });
   await t.throwsAsync(membersFor('--node n1 --processes 2', [{ id: 'n1' }, { id: 'n1-p2' }]), {
-    message: /the same host/,
+    message: /the same "host"/,
   });
 });
 
@@ -69,10 +69,10 @@ test('memory is divided among the nodes, and too little is refused with the mini
     (await membersFor(`--node n1 ${flags}`)).map(({ memoryBytes = 0 }) => memoryBytes / mebibyte);
   t.deepEqual(await shares('--memory 192MiB'), [192]);
   t.deepEqual(await shares('--memory 464MiB --processes 2'), [192, 192]);
-  await t.throwsAsync(shares('--memory 191MiB'), { code: 'CONFIG', message: /the least is 192MiB/ });
-  await t.throwsAsync(shares('--memory 463MiB --processes 2'), { message: /2 processes; the least is 464MiB/ });
+  await t.throwsAsync(shares('--memory 191MiB'), { code: 'CONFIG', message: /the minimum is 192MiB/ });
+  await t.throwsAsync(shares('--memory 463MiB --processes 2'), { message: /2 processes; the minimum is 464MiB/ });
   await t.throwsAsync(shares(`--memory 256MiB --set engine.cacheBytes=${100 * mebibyte}`), {
-    message: /the least is 296MiB/,
+    message: /the minimum is 296MiB/,
   });
 });
 
@@ -80,14 +80,14 @@ test('an invalid count or size is refused', async (t) => {
   for (const count of ['0', '257', '1.5', 'many'])
     await t.throwsAsync(membersFor(`--node n1 --processes ${count}`), {
       code: 'CONFIG',
-      message: /processes: a whole number from 1 to 256, or "cores"/,
+      message: /processes: must be a whole number from 1 to 256, or "cores"/,
     });
   await t.throwsAsync(membersFor('--node n1 --memory lots'), {
     code: 'CONFIG',
-    message: /memory: a size such as "512MiB"/,
+    message: /memory: must be a size such as "512MiB"/,
   });
-  await t.throwsAsync(membersFor('--node n1 --processes 2 --faults f'), { message: /single process/ });
+  await t.throwsAsync(membersFor('--node n1 --processes 2 --faults f'), { message: /more than one process/ });
   await t.throwsAsync(membersFor(`--node ${'n'.repeat(61)} --join --cluster test --processes 2`), {
-    message: /too long/,
+    message: /would exceed 63 characters/,
   });
 });

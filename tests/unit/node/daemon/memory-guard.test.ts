@@ -50,7 +50,7 @@ test('garbage is collected before anything is refused', async (t) => {
 test('writes are refused at the limit, and accepted again although the C library retains freed memory', async (t) => {
   const { clock, guard, set, collections } = fixture();
   await set({ resident: 210, alive: 150 });
-  t.regex(guard.refusalOf(10, 0) ?? '', /^nothing was written: the node is at the bound/);
+  t.regex(guard.refusalOf(10, 0) ?? '', /^nothing was written: the node is at its memory limit/);
   t.like(guard.counters, { memoryFull: 1, memoryRefusals: 1 });
   await clock.advance(3000);
   t.is(collections.count, 4, 'once a second while nothing changes');
@@ -65,7 +65,7 @@ test('the slots and policies of a full cache do not keep writes out', async (t) 
   await set({ resident: 210, alive: 120 });
   t.is(guard.refusalOf(10, 0), undefined);
   await set({ alive: 121 });
-  t.regex(guard.refusalOf(10, 0) ?? '', /at the bound/);
+  t.regex(guard.refusalOf(10, 0) ?? '', /at its memory limit/);
 });
 
 test('writes in flight are limited, but one alone always fits', (t) => {
@@ -129,7 +129,7 @@ test('indexes that fill the memory stop writes until they shrink', async (t) => 
   await setIndexes(60);
   t.is(guard.refusalOf(10, 0), undefined);
   await set({ resident: 210 });
-  t.regex(guard.refusalOf(10, 0) ?? '', /at the bound of its memory/);
+  t.regex(guard.refusalOf(10, 0) ?? '', /at its memory limit of/);
   await setIndexes(40);
   t.is(guard.refusalOf(10, 0), undefined);
 });

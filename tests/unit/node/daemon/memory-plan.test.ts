@@ -28,7 +28,7 @@ test('a larger cache is cut to half of the machine, and to 16 GiB, with a warnin
   for (const boundBytes of [undefined, 200 * gibibyte]) {
     const large = planOf(64 * gibibyte, 256 * gibibyte, boundBytes);
     t.is(large.store.cacheBytes, 16 * gibibyte);
-    t.regex(large.warning ?? '', /the maximum of one node/);
+    t.regex(large.warning ?? '', /the maximum for one node/);
   }
 });
 

@@ -158,7 +158,7 @@ test.serial('a collector that refuses or times out is reported once, without its
 test.serial('a malformed header is reported without its text', async (t) => {
   for (const header of ['Authorization: Basic secret==', 'api-key=100%secret', 'secret']) {
     const { warnings } = await exported({ OTEL_EXPORTER_OTLP_HEADERS: `x-team=shop,${header},` });
-    t.regex(warnings.join(), /^OTEL_EXPORTER_OTLP_HEADERS: entry 2 is not name=value/);
+    t.regex(warnings.join(), /^OTEL_EXPORTER_OTLP_HEADERS: entry 2 is ignored: it must be name=value/);
     t.notRegex(warnings.join(), /secret|entry [13]/);
   }
 });

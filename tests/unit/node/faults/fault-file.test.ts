@@ -137,13 +137,13 @@ test('several faults of a node combine: any full disk, all delays, all offsets',
 
 for (const [text, complaint] of [
   ['', /JSON/],
-  ['[]', /no object/],
-  ['{"disk": true}', /disk is no object/],
-  ['{"disk": {"full": "yes"}}', /disk\.full is true or false/],
-  ['{"disk": {"writeDelayMs": -1}}', /disk\.writeDelayMs is a number from 0/],
-  ['{"clockOffsetMs": 1e18}', /clockOffsetMs is a number/],
-  ['{"clockOffsetMs": null}', /clockOffsetMs is a number/],
-  ['{"clock": 1}', /field clock; there are disk, clockOffsetMs/],
+  ['[]', /the file must be an object/],
+  ['{"disk": true}', /disk must be an object/],
+  ['{"disk": {"full": "yes"}}', /disk\.full must be true or false/],
+  ['{"disk": {"writeDelayMs": -1}}', /disk\.writeDelayMs must be a number from 0/],
+  ['{"clockOffsetMs": 1e18}', /clockOffsetMs must be a number/],
+  ['{"clockOffsetMs": null}', /clockOffsetMs must be a number/],
+  ['{"clock": 1}', /field clock; valid fields: disk, clockOffsetMs/],
 ] as const) {
   test(`faults written as ${text === '' ? 'nothing' : text} are refused with the reason`, (t) => {
     t.throws(() => parseNodeFaults(text), { code: 'BAD_REQUEST', message: complaint });

@@ -99,8 +99,8 @@ test('an override may be JSON or text, may add a new setting, and must have a pa
     announce: false,
   } as const;
   t.deepEqual(config.buckets, [{ name: 'a', id: 2, ...usual }]);
-  t.throws(() => loadConfig(path, { overrides: ['shards'] }), { message: /--set takes path=value/ });
-  t.throws(() => loadConfig(path, { overrides: ['=1'] }), { message: /--set takes path=value/ });
+  t.throws(() => loadConfig(path, { overrides: ['shards'] }), { message: /--set must be PATH=VALUE/ });
+  t.throws(() => loadConfig(path, { overrides: ['=1'] }), { message: /--set must be PATH=VALUE/ });
   t.throws(() => loadConfig(path, { overrides: ['shrads=4'] }), {
     message: /shrads: unknown setting; did you mean shards/,
   });

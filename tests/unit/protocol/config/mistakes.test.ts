@@ -36,7 +36,7 @@ test('several errors are reported together', (t) => {
   t.deepEqual(
     problems({ cluster: 'Not A Token', shards: 0, replication: 2, engine: { type: 'mysql' }, nodes: [{ zone: 'a' }] }),
     [
-      'cluster: lower-case letters, digits, - and _, beginning with a letter or digit; found "Not A Token"',
+      'cluster: must be up to 63 lower-case letters, digits, - and _, starting with a letter or digit; found "Not A Token"',
       'shards: Too small: expected number to be >=1; found 0',
       'replication: expected one of 1|3|5; found 2',
       'nodes[0].id: expected string; it is missing',
@@ -58,7 +58,7 @@ test('an unknown setting is named, with a suggestion', (t) => {
 });
 
 test('errors that involve several fields are found', (t) => {
-  t.deepEqual(problems({ replication: 5 }), ['replication: 5 replicas need as many nodes, there are 3; found 5']);
+  t.deepEqual(problems({ replication: 5 }), ['replication: must not exceed the number of nodes, which is 3; found 5']);
   t.deepEqual(problems({ nodes: [...nodes, { id: 'n1' }] }), ['nodes[3].id: "n1" is used twice; found "n1"']);
   const buckets = [
     { name: 'a', id: 1 },
@@ -69,8 +69,8 @@ test('errors that involve several fields are found', (t) => {
     'buckets[1].id: 1 is used twice; found 1',
   ]);
   t.deepEqual(problems({ raft: { leaseMs: 200, heartbeatIntervalMs: 150, electionTimeoutMs: 250 } }), [
-    'raft.leaseMs: a lease must be shorter than voteHoldMs, by the drift of clocks to be tolerated; found 200',
-    'raft.heartbeatIntervalMs: two heartbeats must fit into voteHoldMs; found 150',
+    'raft.leaseMs: must be less than voteHoldMs, by the tolerated clock drift; found 200',
+    'raft.heartbeatIntervalMs: must be at most half of voteHoldMs; found 150',
     'raft.electionTimeoutMs: must be at least twice voteHoldMs; found 250',
   ]);
 });
@@ -81,12 +81,12 @@ test('a bucket that mixes leaderless and Raft settings is refused with the confl
   const mode = 'leaderless';
   t.deepEqual(of({ mode }, { mode, merge: 'map', writeQuorum: 3, readQuorum: 1, strict: true }), []);
   t.deepEqual(of({ merge: 'set' }, { mode: 'available', strict: false }), [
-    'buckets[0].merge: is for buckets with "mode": "leaderless"; found "set"',
-    'buckets[1].strict: is for buckets with "mode": "leaderless"; found false',
+    'buckets[0].merge: applies only to buckets with "mode": "leaderless"; found "set"',
+    'buckets[1].strict: applies only to buckets with "mode": "leaderless"; found false',
   ]);
   t.deepEqual(of({ mode, defaultLevel: 'quorum', readQuorum: 4 }), [
-    'buckets[0].defaultLevel: a leaderless bucket takes none: its reads ask as many nodes as readQuorum says; found "quorum"',
-    'buckets[0].readQuorum: at most 3, the replicas of a key; found 4',
+    'buckets[0].defaultLevel: cannot be set on a leaderless bucket; set readQuorum instead; found "quorum"',
+    'buckets[0].readQuorum: must be at most the replication factor, 3; found 4',
   ]);
 });
 
@@ -108,7 +108,7 @@ test('invalid JSON is reported with line and column', (t) => {
   ];
   for (const [text, line, column] of cases) {
     const [problem = '', ...others] = problemsIn(text);
-    t.regex(problem, new RegExp(`^line ${line}, column ${column}: not JSON: [^\n]+$`), text);
+    t.regex(problem, new RegExp(`^line ${line}, column ${column}: invalid JSON: [^\n]+$`), text);
     t.deepEqual(others, []);
   }
 });

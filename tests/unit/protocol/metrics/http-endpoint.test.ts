@@ -23,9 +23,9 @@ test('the endpoint serves only reads', async (t) => {
   };
   t.deepEqual(await told('/figures?all=1'), [200, 'one 1\n']);
   t.deepEqual(await told('/figures', 'HEAD'), [200, '']);
-  t.deepEqual(await told('/figures', 'POST'), [405, 'only GET\n']);
+  t.deepEqual(await told('/figures', 'POST'), [405, 'method not allowed: use GET\n']);
   t.deepEqual(await told('/broken'), [500, 'no answer\n']);
-  t.deepEqual(await told('/toString'), [404, 'there are /figures, /broken\n']);
+  t.deepEqual(await told('/toString'), [404, 'not found; available paths: /figures, /broken\n']);
   const taken = new URL(door.url).port;
   const error = await t.throwsAsync(openHttpEndpoint(taken, {}), { instanceOf: RingraftError });
   t.regex(error.message, new RegExp(`cannot listen on ${taken}`));

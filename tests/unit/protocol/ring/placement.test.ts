@@ -109,5 +109,7 @@ test('adding a node moves few replicas', (t) => {
 });
 
 test('fewer nodes than replicas is refused', (t) => {
-  t.throws(() => place(equalArcs(4), nodesOf([1, 2]), 3), { message: /3 replicas need as many nodes/ });
+  t.throws(() => place(equalArcs(4), nodesOf([1, 2]), 3), {
+    message: /replication factor 3 exceeds the number of nodes/,
+  });
 });

@@ -378,6 +378,8 @@ test('shares follow the weights, and what the zone rule forbids goes to the othe
 });
 
 test('fewer nodes than replicas, and a node given twice, are refused', (t) => {
-  t.throws(() => planPlacement(empty(4), [node(0, 0), node(1, 1)], 3), { message: /3 replicas need as many nodes/ });
+  t.throws(() => planPlacement(empty(4), [node(0, 0), node(1, 1)], 3), {
+    message: /replication factor 3 exceeds the number of nodes/,
+  });
   t.throws(() => planPlacement(empty(4), [node(0, 0), node(0, 1)], 1), { message: /a node is given twice/ });
 });

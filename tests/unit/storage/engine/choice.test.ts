@@ -59,9 +59,6 @@ test('a RocksDB build that the system cannot load is reported as the reason', (t
 test('if RocksDB is required and does not load, that is an error without a fallback', (t) =>
   inDirectory('choice', async (directory) => {
     const path = await written(directory, 'rocksdb');
-    t.regex(String(chosenWithoutRocksdb(undefined, path)), /was written by RocksDB, which does not load/);
-    t.regex(
-      String(chosenWithoutRocksdb('rocksdb', join(directory, 'new'))),
-      /^engine\.type is rocksdb, which does not/,
-    );
+    t.regex(String(chosenWithoutRocksdb(undefined, path)), /was written by RocksDB, which cannot be loaded/);
+    t.regex(String(chosenWithoutRocksdb('rocksdb', join(directory, 'new'))), /^engine\.type is rocksdb, which cannot/);
   }));

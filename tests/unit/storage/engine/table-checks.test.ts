@@ -85,10 +85,10 @@ for (const type of engineTypes) {
       const harms: readonly (readonly [string, RegExp, (tables: readonly string[]) => void])[] = [
         ['missing', /is missing/, (tables) => removeTable(tables[one] as string)],
         ['short', /bytes instead of/, (tables) => truncateTable(tables[one] as string, 3000)],
-        ['zeros', /does not read/, (tables) => bend(tables[one] as string, 0, 4096)],
+        ['zeros', /is unreadable/, (tables) => bend(tables[one] as string, 0, 4096)],
         [
           'exchanged',
-          /is another file.*is another file/s,
+          /contents of a different file.*contents of a different file/s,
           (tables) => exchangeTables(tables[one] as string, tables[other] as string),
         ],
       ];

@@ -126,7 +126,7 @@ test('a value corrupted in memory is evicted if the engine has it, and otherwise
     const stored = arena.segmentOf(reference).encoded(wordOf(reference));
     t.true(table.isIntact(reference));
     stored[8] = 0x77;
-    t.throws(() => table.isIntact(reference), { message: /memory keeps/ });
+    t.throws(() => table.isIntact(reference), { message: /unflushed record in memory must be intact/ });
     table.onWritten([gathered]);
     t.false(table.isIntact(reference));
     t.is(table.find(bucket, key), 0);

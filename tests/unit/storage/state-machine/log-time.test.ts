@@ -105,5 +105,5 @@ test('a position names the feature level from level 2 on; below that, nodes of t
   read.decodePosition(second);
   t.is(read.featureLevel, 2);
   t.deepEqual(read.encodePosition(), second);
-  t.throws(() => shard.raiseFeatureLevel(newestFeatureLevel + 1), { message: /this version speaks/ });
+  t.throws(() => shard.raiseFeatureLevel(newestFeatureLevel + 1), { message: /this version supports only/ });
 });

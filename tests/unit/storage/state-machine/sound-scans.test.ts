@@ -29,7 +29,7 @@ test('a scan that meets a corrupt index key fails, and names the damage', async 
     };
   };
   await t.throwsAsync(() => fixture.scan(), { code: 'CORRUPT' });
-  t.regex(fixture.store.damage.index ?? '', /not there under its name/);
+  t.regex(fixture.store.damage.index ?? '', /a lookup and a scan disagree/);
 });
 
 test('keys deleted during a scan are not taken for damage', async (t) => {

@@ -55,7 +55,7 @@ test('a key that iteration returns but a lookup misses is damage', async (t) => 
       close: (callback = () => {}) => setImmediate(callback),
     };
   };
-  await t.throwsAsync(() => fixture.stageSnapshot(), { message: /not there under its name/ });
+  await t.throwsAsync(() => fixture.stageSnapshot(), { message: /a lookup and a scan disagree/ });
 });
 
 test('data overwritten while a snapshot is read are not taken for damage', async (t) => {
@@ -104,7 +104,7 @@ test('a snapshot with a valid checksum that holds a corrupt value is refused', a
   const at = bytes.indexOf('value 123');
   bytes[at] = 0x77;
   bytes.writeUInt32BE(crc32(bytes.subarray(0, bytes.length - 11)), bytes.length - 4);
-  t.throws(read, { message: /not as it was written/ });
+  t.throws(read, { message: /contains a damaged value/ });
 });
 
 test('a shard with unreadable records starts without state, and other shards are unaffected', async (t) => {

@@ -51,5 +51,5 @@ test('old batches behind the header of a new file, which no power cut leaves, ar
   const { name } = lastBatch(after.image);
   const files = cutAt(after, segmentHeaderBytes);
   (before.image.get(name) as Buffer).copy(files.get(name) as Buffer, segmentHeaderBytes, segmentHeaderBytes);
-  t.regex(difference(await recoverFrom(files), before.state) ?? '', /does not read in segment \d+ from byte 32 on/);
+  t.regex(difference(await recoverFrom(files), before.state) ?? '', /segment \d+ is unreadable from byte 32/);
 });

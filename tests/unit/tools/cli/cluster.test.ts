@@ -311,13 +311,13 @@ test('an invalid setting is reported with the valid form, and nothing is sent', 
     ['=8', /name=value/],
     ['maxMoves=many', /whole number/],
     ['maxMoves=257', /maxMoves must be at most 256, not 257/],
-    ['downAfter=soon', /not a duration/],
+    ['downAfter=soon', /invalid duration/],
     ['downAfter=500ms', /downAfter must be at least 1s, not 500ms/],
     ['downAfter=2d', /downAfter must be at most 1d, not 2d/],
-    ['snapshotBytesPerSecond=64 parsecs', /not a size/],
+    ['snapshotBytesPerSecond=64 parsecs', /invalid size/],
     ['snapshotBytesPerSecond=1KiB', /at least 64KiB, not 1KiB/],
-    ['leaderZones=Zone 1', /no name of a zone/],
-    ['rebalance=sometimes', /rebalance is on or off/],
+    ['leaderZones=Zone 1', /not a valid zone name/],
+    ['rebalance=sometimes', /rebalance must be on or off/],
   ] as const) {
     const client = clusterWith(aView(threeNodes()));
     const { code, err } = await cluster(['set', given], client);

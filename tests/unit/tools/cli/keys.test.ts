@@ -92,7 +92,7 @@ test('keys and values in hex and base64 are decoded, and refused when they are n
   ] as const) {
     const { code, err, requests } = await kvctl(['get', '--key-encoding', encoding, key]);
     t.is(code, 2);
-    t.regex(err, new RegExp(`the key is not ${encoding}`));
+    t.regex(err, new RegExp(`the key is not valid ${encoding}`));
     t.is(requests.length, 0, 'nothing was connected to');
   }
 });

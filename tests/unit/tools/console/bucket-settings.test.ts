@@ -77,9 +77,9 @@ test('only the given settings are sent, and a wrong one is refused by name', asy
   t.like((await get<BucketDetail>('bucket', { bucket })).settings[2], { name: 'ttlMs', label: 'ttl', text: '0' });
   await t.throwsAsync(get('bucket', { bucket: 'other' }), { code: 'NOT_FOUND' });
   for (const [fields, message] of [
-    [{ ttlMs: 'soon' }, /^ttl: not a duration/],
-    [{ ttlMs: 5 }, /ttlMs is well-formed text/],
-    [{ history: '0' }, /^history is a whole number/],
+    [{ ttlMs: 'soon' }, /^ttl: invalid duration/],
+    [{ ttlMs: 5 }, /ttlMs must be well-formed text/],
+    [{ history: '0' }, /^history must be a whole number/],
     [{ mode: 'fast' }, /^mode must be one of/],
     [{ mirror: 'x' }, /unknown field mirror/],
     [{}, /at least one setting is required/],

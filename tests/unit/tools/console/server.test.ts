@@ -117,7 +117,7 @@ test.serial('nothing is removed unless its name was typed', async (t) => {
   ] as const) {
     const answer = await post(path, fields);
     t.is(answer.status, 400, path);
-    t.regex((await errorOf(answer)).message, /type "|typed is required|field is/);
+    t.regex((await errorOf(answer)).message, /type "|typed is required|field is required|field must be/);
   }
   t.is(client.calls.length, calls);
   t.is((await post('delete', { key: id('gone'), revision, typed: 'gone' })).status, 200);
@@ -143,16 +143,16 @@ test.serial('an unknown, repeated, mistyped or conflicting field of a body is re
     ['put', `${put},"text":"v","key":"aw"`, 'name', /key cannot be combined with name/],
     ['put', `${put},"text":"v","ttl":"1m","expiresAtMs":5`, 'expiresAtMs', /cannot be combined with/],
     ['put', `${merge},"text":"v","revision":3,"context":"c"`, 'revision', /cannot be combined with/],
-    ['put', `${put},"base64":"not base64!"`, 'base64', /base64 is base64, not/],
-    ['put', `${put},"text":"\\ud800"`, 'text', /text is well-formed text/],
+    ['put', `${put},"base64":"not base64!"`, 'base64', /base64 must be base64, not/],
+    ['put', `${put},"text":"\\ud800"`, 'text', /text must be well-formed text/],
     ['put', put, 'text', /text or base64 is required/],
     ['put?ttl=1m', `${put},"text":"v"`, 'ttl', /"ttl" must be in the body/],
     ['delete', `${put},"typed":"k","purge":true`, 'purge', /unknown field purge/],
     // A page sends null for a count that is not a number.
-    ['merge', `${merge},"op":"incr","by":null`, 'by', /by is an integer, not null/],
+    ['merge', `${merge},"op":"incr","by":null`, 'by', /by must be an integer, not null/],
     ['merge', `${merge},"op":"add","member":"m","by":2`, 'by', /unknown field by/],
     ['merge', `${merge},"op":"inc"`, 'op', /did you mean incr/],
-    ['lead', '"shard":"1","to":"n1"', 'shard', /shard is a non-negative integer/],
+    ['lead', '"shard":"1","to":"n1"', 'shard', /shard must be a non-negative integer/],
     ['create-bucket', '"bucket":"b","mode":"consistent","history":5', 'history', /unknown field history/],
   ] as const) {
     const headers = { 'content-type': 'application/json' };

@@ -122,7 +122,7 @@ test('without a column of values the whole row is the value', async (t) => {
 
 test('a misspelt name or an invalid record is reported, and nothing is stored', async (t) => {
   const wrong: readonly (readonly [File, RegExp])[] = [
-    [{ bytes: 'id,name\n1,a\n', args: ['--key', 'iata'] }, /line 2: unknown column iata; known here: id, name/],
+    [{ bytes: 'id,name\n1,a\n', args: ['--key', 'iata'] }, /line 2: unknown column iata; expected one of: id, name/],
     [{ bytes: 'id,name\n1,a\n', args: ['--key', 'id', '--value', 'nmae'] }, /did you mean name\?/],
     [{ bytes: 'id,name\n1,a\n', args: ['--value', 'name'] }, /--key must name/],
     [{ bytes: 'id,name\n1,a\n' }, /unknown field id.*--key and --value/],

@@ -107,7 +107,7 @@ test('a mistake in NDJSON is named with its line', async (t) => {
     ['{"key":"x","value":{},"valueB64":"eQ=="}', /line 3: "value" and "valueB64" say different things/],
     ['{"key":"x","value":"x","valeuB64":"eQ=="}', /line 3: unknown field valeuB64; did you mean valueB64\?/],
     ['{"key":"x","Key":"x","value":"x"}', /line 3: there are two fields key/],
-    ['{"key":"x","value":"x","ttl":"soon"}', /line 3: ttl: not a duration: soon/],
+    ['{"key":"x","value":"x","ttl":"soon"}', /line 3: ttl: invalid duration: soon/],
     ['{"key":"x","value":"x","ttl":"1h","ttlMs":5}', /line 3: ttlMs and ttl: one of them/],
     ['{"key":"x","value":"x","expiresAtMs":"tomorrow"}', /line 3: expiresAtMs is a whole number/],
     ['{"key":"x","value":"x","__proto__":{}}', /line 3: unknown field __proto__/],

@@ -1,0 +1,74 @@
+/** Goal: a wait for other nodes is a warning only once it lasts. Method: nothing responds, on a virtual clock. */
+import test from '#ava';
+import { type Logger, RingraftError, retryUntilAvailable } from '../../../../src/base/index.js';
+import { decideBeginning } from '../../../../src/node/cluster/bootstrap.js';
+import { joinCluster } from '../../../../src/node/cluster/joining.js';
+import { chooseClusterToJoin } from '../../../../src/node/cluster/strays/cluster-choice.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { silentLogger } from '../../../support/silent-logger.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+import { aMap, n1, n2, n3 } from './fake-system.js';
+
+function waitingNode() {
+  const clock = new VirtualClock();
+  const lines: { readonly level: string; readonly fields: unknown }[] = [];
+  const logger: Logger = {
+    ...silentLogger,
+    info: (fields) => void lines.push({ level: 'info', fields }),
+    warn: (fields) => void lines.push({ level: 'warn', fields }),
+  };
+  const parts = { clock, logger, bus: new LocalBus(clock), stopping: new AbortController().signal };
+  const levelsAfter = async (durationMs: number): Promise<readonly string[]> => {
+    await clock.advance(durationMs);
+    return [...new Set(lines.map(({ level }) => level))];
+  };
+  return { parts, lines, levelsAfter };
+}
+
+type Parts = ReturnType<typeof waitingNode>['parts'];
+
+const bootstrap = (parts: Parts) =>
+  decideBeginning({ ...parts, nodeId: n1, reached: 'none', founding: aMap(2, [n1, n2, n3], { epoch: 0 }) });
+
+const connect = (parts: Parts, isExpected: boolean) =>
+  retryUntilAvailable(() => Promise.reject(new RingraftError('UNREACHABLE', 'no node responds')), {
+    ...parts,
+    what: 'the cluster',
+    isFinal: () => false,
+    isExpected: () => isExpected,
+  });
+
+const waits: Readonly<Record<string, (parts: Parts) => Promise<unknown>>> = {
+  'the other founding nodes': bootstrap,
+  'a cluster to join': (parts) => chooseClusterToJoin(parts, 'test'),
+  'the manager': (parts) =>
+    joinCluster({
+      ...parts,
+      cluster: 'test',
+      node: { id: n1, zone: 'a', weight: 1, level: 1 },
+      name: { acquire: () => Promise.reject(new Error('no map has arrived')), release: () => {} },
+    }),
+  'its peers after a restart': (parts) => connect(parts, true),
+};
+
+for (const [what, wait] of Object.entries(waits)) {
+  test(`a node that waits for ${what} says so, and warns only after 30 s`, async (t) => {
+    const { parts, levelsAfter } = waitingNode();
+    void wait(parts);
+    t.deepEqual(await levelsAfter(29_000), ['info']);
+    t.deepEqual(await levelsAfter(5000), ['info', 'warn']);
+  });
+}
+
+test('an error that is not part of a normal start is a warning at once', async (t) => {
+  const { parts, levelsAfter } = waitingNode();
+  void connect(parts, false);
+  t.deepEqual(await levelsAfter(1), ['warn']);
+});
+
+test('a founding node names the nodes that have not responded', async (t) => {
+  const { parts, lines, levelsAfter } = waitingNode();
+  void bootstrap(parts);
+  await levelsAfter(4000);
+  t.deepEqual(lines, [{ level: 'info', fields: { heard: 'no node', missing: [n2, n3] } }]);
+});

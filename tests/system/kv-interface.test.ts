@@ -75,7 +75,9 @@ t.test('a bucket is created with the requested settings, opened if it exists, li
   t.same(names.sort(), ['checks-new', 'checks-old', 'default', 'made', 'small']);
   t.equal(await kv.destroy(), true);
   await t.rejects((await kvm.open('made')).get('a'), { name: 'JetStreamApiError', code: 10059 });
-  await t.rejects(kvm.create('mirror', { mirror: { name: 'other' } }), { message: /has no mirror/ });
+  await t.rejects(kvm.create('mirror', { mirror: { name: 'other' } }), {
+    message: /does not support the bucket option mirror/,
+  });
   await t.rejects((await kvm.open('mirror')).get('a'), { code: 10059 });
   const five = await kvm.create('five', { replicas: 5, history: 4, description: 'x'.repeat(2000), timeout });
   const { replicas, history, description } = await five.status();
@@ -96,7 +98,7 @@ t.test('an unsupported request is refused with an explanation, and nothing is wr
   const nowhere = await kvm.open('nowhere');
   await t.rejects(nowhere.put('a', 'b'), { code: 10059, message: 'stream not found' });
   await t.rejects(kvm.open('no.name'), { message: 'invalid bucket name: no.name' });
-  await t.rejects((await kvm.open('carts')).put('a', 'b'), { message: /bucket carts is leaderless/ });
+  await t.rejects((await kvm.open('carts')).put('a', 'b'), { message: /bucket carts, which is leaderless/ });
   t.equal((await old.request('kv.exists.carts.a', '', { timeout: 60_000 })).string(), 'false');
   const small = await kvm.open('small');
   await t.rejects(small.put('a', 'x'.repeat(101)), { code: 10054, message: /TOO_LARGE: .*100/ });
@@ -117,7 +119,7 @@ t.test('several filters are one request', async (t) => {
   t.same(await collect(kv.keys(['a.x.*', 'b.b'])), ['a.x.c', 'b.b']);
   t.same(await collect(kv.keys(['a', 'a.*'])), ['a', 'a.b']);
   t.same(await collect(kv.keys(['a.x.c', 'a.x.d'])), ['a.x.c']);
-  await t.rejects(kv.keys([]), { message: /is empty/ });
+  await t.rejects(kv.keys([]), { message: /must not be empty/ });
   await t.rejects(kv.keys('a.>.b'), { message: 'invalid key: a.>.b' });
 });
 

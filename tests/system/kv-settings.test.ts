@@ -81,13 +81,13 @@ t.test('an existing bucket is opened unchanged, with a warning about the setting
   t.notOk(await warningWith('exists and keeps its settings'));
   const kv = await kvm.create('default', { history: 5, ttl: 0, max_bytes: 9000, mirror: { name: 'other' }, timeout });
   t.equal(
-    await warningWith('bucket default exists'),
-    'bucket default exists and keeps its settings: it has no mirror; history is 1, not 5; max_bytes is -1, not 9000',
+    await warningWith('bucket default already exists'),
+    'bucket default already exists and keeps its settings: mirror is not supported; history is 1, not 5; max_bytes is -1, not 9000',
   );
   t.has(await kv.status(), { history: 1, max_bytes: -1 });
 
   await Promise.all([2, 3].map((history) => kvm.create('raced', { history, timeout })));
-  t.match(await warningWith('bucket raced exists'), /history is (2, not 3|3, not 2)$/);
+  t.match(await warningWith('bucket raced already exists'), /history is (2, not 3|3, not 2)$/);
 });
 
 t.test('the status of a sharded bucket counts its values and their bytes', async (t) => {

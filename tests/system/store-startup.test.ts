@@ -57,9 +57,15 @@ t.test('no error of connect shows a secret', async (t) => {
     [/pass the contents as nkeySeed/, () => connect(url, { nkeySeedFile: nkeySeed })],
     [/pass the contents as tls.key/, () => connect(url, { tls: { keyFile: '-----BEGIN PRIVATE KEY-----\nhunter2' } })],
     [/pass a path as credentialsFile/, () => connect(url, { credentials: 'hunter2' })],
-    [/nkeySeed and nkeySeedFile exclude/, () => connect(url, { nkeySeed, nkeySeedFile: 'seed' })],
-    [/credentialsFile and nkeySeed exclude/, () => connect(url, { nkeySeed, credentialsFile: 'user.creds', tls })],
-    [/credentials and nkeySeedFile exclude/, () => connect(url, { credentials, nkeySeedFile: 'seed', tls })],
+    [/nkeySeed cannot be combined with nkeySeedFile/, () => connect(url, { nkeySeed, nkeySeedFile: 'seed' })],
+    [
+      /credentialsFile cannot be combined with nkeySeed/,
+      () => connect(url, { nkeySeed, credentialsFile: 'user.creds', tls }),
+    ],
+    [
+      /credentials cannot be combined with nkeySeedFile/,
+      () => connect(url, { credentials, nkeySeedFile: 'seed', tls }),
+    ],
     [/URL 2 must have the scheme/, () => connect([url, `ssl://hunter2@${place}`], { tls })],
     [/URL must have the scheme/, () => connect(`nats+tls://anna:hunter2@${place}`, { tls })],
     [/WebSocket addresses/, () => connect(`wss://hunter2@${place}`)],
@@ -100,7 +106,7 @@ t.test('instances that start at once all get their buckets, and a difference is 
       fields: { settings: ['ttlMs', 'ordered'] },
     });
     const other = [{ name: 'email', on: '$.mail' }];
-    await t.rejects(store.ensureBucket('users', { indexes: other }), { code: 'CONFLICT', message: /over \$\.email/ });
+    await t.rejects(store.ensureBucket('users', { indexes: other }), { code: 'CONFLICT', message: /on \$\.email/ });
   }
   const more = [{ name: 'visits', on: '$.visits' }];
   await t.rejects(application.ensureBucket('users', { indexes: more }), { code: 'DENIED', message: /no index visits/ });

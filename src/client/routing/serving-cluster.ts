@@ -91,7 +91,7 @@ export class ServingCluster {
     if (known === undefined || clusterIdOf(known) === undefined) return answer;
     // Leaders prove a majority too, for a login that cannot reach the manager.
     if (answer.leaders.some((leader) => leader !== null) && (isFenced(answer.map) || !isFenced(known))) return answer;
-    const message = `the only responding node belongs to a different cluster that is also named ${cluster} and has no majority; check that the nodes of the original cluster are running`;
+    const message = `the only responding node belongs to another cluster named ${cluster}, which has no majority; check that the nodes of the original cluster are running`;
     throw new RingraftError('NO_LEADER', message);
   }
 

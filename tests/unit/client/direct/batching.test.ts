@@ -71,7 +71,7 @@ test('a value that fits no message is refused before anything is sent', async (t
   const { clock, cluster, client } = await startFixture({ maxPayloadBytes: 10_000 });
   const error = await rejection(clock, client.put('default', 'k', Buffer.alloc(9_990)));
   t.true(isRingraftError(error, 'TOO_LARGE'));
-  t.regex((error as Error).message, /at most 9872/);
+  t.regex((error as Error).message, /the limit with this NATS server is 9872/);
   t.is(cluster.batches.length, 0);
   await clock.until(client.put('default', 'k', Buffer.alloc(9_871)));
   t.is(cluster.applied.length, 1);

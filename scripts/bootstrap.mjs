@@ -1,18 +1,32 @@
 #!/usr/bin/env node
 // Sets up what a fresh machine lacks: dependencies, the build, and nats-server where asked. Plain Node, since it runs
 // before anything is installed. Quick when there is nothing to do.
-import { spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import { dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 const minNode = [20, 19];
 const lockWaitMs = 10 * 60_000;
 
-const say = (text) => process.stderr.write(`${text}\n`);
+const maxSilenceMs = 3000;
+
+/** The last line printed, and when. */
+let current = { text: 'Checking the set-up ...', sinceMs: Date.now() };
+let heartbeat;
+
+function say(text) {
+  process.stderr.write(`${text}\n`);
+  current = { text, sinceMs: Date.now() };
+  heartbeat?.refresh();
+}
+
+const repeatCurrent = () =>
+  process.stderr.write(`${current.text} (${Math.round((Date.now() - current.sinceMs) / 1000)} s)\n`);
 
 function fail(text) {
   say(text);
@@ -20,12 +34,18 @@ function fail(text) {
 }
 
 /** Runs a command; shows what it printed only when it fails. */
-function runQuietly(what, command, args, options = {}) {
+async function runQuietly(what, command, args) {
   say(`${what} ...`);
-  const result = spawnSync(command, args, { cwd: root, encoding: 'utf8', maxBuffer: 64 << 20, ...options });
-  if (result.status === 0) return;
-  process.stderr.write(`${result.stdout ?? ''}${result.stderr ?? ''}`);
-  fail(`${what} failed (${result.error?.message ?? `exit code ${result.status}`})`);
+  const child = spawn(command, args, { cwd: root, stdio: ['ignore', 'pipe', 'pipe'] });
+  const output = [];
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => output.push(chunk));
+  const failure = await new Promise((resolve) => {
+    child.on('error', (error) => resolve(error.message));
+    child.on('close', (code, signal) => resolve(code === 0 ? undefined : (signal ?? `exit code ${code}`)));
+  });
+  if (failure === undefined) return;
+  process.stderr.write(Buffer.concat(output));
+  fail(`${what} failed (${failure})`);
 }
 
 function checkNode() {
@@ -57,6 +77,7 @@ async function withLock(work) {
     }
   };
   const deadline = Date.now() + lockWaitMs;
+  const waiting = { text: 'Waiting for another set-up of this checkout ...', sinceMs: Date.now() };
   for (;;) {
     try {
       mkdirSync(lock);
@@ -66,7 +87,10 @@ async function withLock(work) {
       const pid = Number(readStamp(owner));
       if (pid > 0 && !isAlive(pid)) rmSync(lock, { recursive: true, force: true });
       else if (Date.now() > deadline) fail(`Another set-up holds ${lock}; remove it if none is running.`);
-      else Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
+      else {
+        current = waiting;
+        await sleep(200);
+      }
     }
   }
   process.once('exit', release);
@@ -115,13 +139,13 @@ const dependenciesHash = () =>
 function dependencies() {
   const hash = dependenciesHash();
   if (readStamp(dependenciesStamp) === hash && hasDependencies()) return undefined;
-  return () => {
+  return async () => {
     const [command, args] = npmCommand();
     // These flags override NODE_ENV and npm's `omit`. The compilers' native code comes as optional dependencies.
     const everything = ['--include=dev', '--include=optional', '--include=peer'];
     // Native code comes built. RocksDB's script would compile it for a quarter of an hour with newer versions of Node.
     const quietly = ['--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'];
-    runQuietly('Installing dependencies', command, [...args, 'ci', ...everything, ...quietly]);
+    await runQuietly('Installing dependencies', command, [...args, 'ci', ...everything, ...quietly]);
     writeFileSync(dependenciesStamp, hash);
   };
 }
@@ -165,19 +189,19 @@ function product() {
   const sources = filesIn('src', /\.(tsx?|proto|css|html|svg)$/);
   const hash = hashOf(versionsOf([...sources, ...buildScripts, ...compilerConfigs, 'package-lock.json']));
   if (readStamp(stamp) === hash) return undefined;
-  return () => {
+  return async () => {
     // The output of a deleted source could otherwise still be run.
     for (const name of existsSync(dist) ? readdirSync(dist) : []) {
       if (name !== 'tests') rmSync(join(dist, name), { recursive: true });
     }
     const node = (what, ...args) => runQuietly(what, process.execPath, args);
     const compile = (what, config) => node(what, 'node_modules/typescript/bin/tsc', '-p', config, '--noCheck');
-    node('Compiling messages', 'scripts/build-proto.mjs');
-    compile('Compiling', 'tsconfig.build.json');
-    compile('Compiling pages', 'tsconfig.pages.json');
-    node('Bundling', 'scripts/bundle.mjs');
-    compile('Writing types', 'tsconfig.types.json');
-    node('Gathering types', 'scripts/declarations.mjs');
+    await node('Compiling messages', 'scripts/build-proto.mjs');
+    await compile('Compiling', 'tsconfig.build.json');
+    await compile('Compiling pages', 'tsconfig.pages.json');
+    await node('Bundling', 'scripts/bundle.mjs');
+    await compile('Writing types', 'tsconfig.types.json');
+    await node('Gathering types', 'scripts/declarations.mjs');
     writeFileSync(stamp, hash);
   };
 }
@@ -221,9 +245,9 @@ function tests() {
 async function server() {
   const { installNatsServer, natsServerPath } = await import('../dist/src/tools/local-cluster/nats-server.js');
   if (natsServerPath(process.env) !== undefined) return undefined;
-  return () => {
+  return async () => {
     try {
-      installNatsServer(process.env, say);
+      await installNatsServer(process.env, say);
     } catch (error) {
       fail(error.message);
     }
@@ -265,10 +289,16 @@ export async function prepare() {
   writeFileSync(dependenciesStamp, dependenciesHash());
 }
 
-/** Everything this checkout needs to run; with `natsServer`, the server too. */
-export async function bootstrap({ natsServer = false } = {}) {
+/** Sets up what this checkout needs to run; with `natsServer`, the server too. `showsProgress` repeats a slow step's line. */
+export async function bootstrap({ natsServer = false, showsProgress = false } = {}) {
   checkNode();
-  await runSteps([dependencies, product, tests, ...(natsServer ? [server] : [])]);
+  if (showsProgress) heartbeat = setInterval(repeatCurrent, maxSilenceMs);
+  try {
+    await runSteps([dependencies, product, tests, ...(natsServer ? [server] : [])]);
+  } finally {
+    clearInterval(heartbeat);
+    heartbeat = undefined;
+  }
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

@@ -2,5 +2,5 @@
 // `npm start`: sets up what is missing, then runs the quick start (src/tools/cli/quickstart).
 import { bootstrap } from './bootstrap.mjs';
 
-await bootstrap({ natsServer: true });
+await bootstrap({ natsServer: true, showsProgress: true });
 await import('../dist/src/tools/cli/quickstart/main.js');

@@ -42,12 +42,12 @@ const onGround = (work: (ground: Ground) => Promise<void>, env = process.env): P
 
 t.test('writes on both sides of a partition survive, and one write resolves them', (t) =>
   onGround(async ({ cut, said, directory }) => {
-    t.same(await showPartition(cut), [['carts written on both sides of a cut, and kept', '2 of 2']]);
+    t.same(await showPartition(cut), [['carts written on both sides of a partition, and kept', '2 of 2']]);
     t.match(
       said.join('\n'),
-      /cut in two, n1 \| n2, n3.*\n.*at n1: "tea, honey" is written.*\n.*at n2: "tea, two cups"/,
+      /partitioned into n1 \| n2, n3.*\n.*at n1: "tea, honey" is written.*\n.*at n2: "tea, two cups"/,
     );
-    t.match(said.at(-1), 'everybody reads "tea, honey, two cups" now');
+    t.match(said.at(-1), 'all clients read "tea, honey, two cups" now');
     t.notOk(existsSync(directory));
   }),
 );
@@ -57,7 +57,7 @@ t.test('an interrupted tour stops its cluster', (t) =>
     let state: LocalState | undefined;
     const say = (text: string): void => {
       said.push(text);
-      if (!text.includes('cut in two')) return;
+      if (!text.includes('partitioned into')) return;
       state = readState(directory);
       interrupt();
     };
@@ -73,7 +73,7 @@ t.test('the partition is skipped, with the reason, if no such cluster can run', 
   onGround(
     async ({ cut, said, directory }) => {
       t.same(await showPartition(cut), []);
-      t.match(said.join('\n'), /^ {2}left out: .*no-such-program/s);
+      t.match(said.join('\n'), /^ {2}skipped, because a second cluster could not be started: .*no-such-program/s);
       t.notOk(existsSync(directory));
     },
     { ...process.env, NATS_SERVER: '/no-such-program' },

@@ -172,7 +172,7 @@ t.test('up --foreground stays until Ctrl-C, and then nothing is left', async (t)
   const isUp = new Promise<void>((resolve) => {
     up.stderr.on('data', (bytes: Buffer) => {
       said += bytes.toString();
-      if (said.includes('Ctrl-C stops it all')) resolve();
+      if (said.includes('press Ctrl-C to stop the cluster')) resolve();
     });
   });
   await Promise.race([isUp, closed]);

@@ -455,7 +455,7 @@ t.test('users that are removed are out after a reload, whatever was changed befo
   t.equal(await isLetIn(first), false);
 
   t.match(await init('--renew-certificate', '--host', 'kv.example.org'), 'restart');
-  t.match(await init('--remove-app', 'second'), 'only by a restart');
+  t.match(await init('--remove-app', 'second'), 'restart it instead');
   t.equal(await reload(), 'Failed to reload', 'as kvctl said');
   t.equal(await isLetIn(second), true);
 

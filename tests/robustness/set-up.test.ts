@@ -2,7 +2,8 @@
  * Goal: the set-up works on servers and in images, and repeats only the steps whose input has changed.
  * Method: the real script, npm and esbuild in a small checkout, whose dependencies are local and whose build scripts are empty.
  */
-import { spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -55,6 +56,19 @@ t.test('a change of a test does not rebuild the product, and a removed test leav
   t.notOk(existsSync(join(checkout, 'dist', 'tests', 'two.js')));
   write('src/index.ts', 'export const value: number = 2;');
   t.match(setUp(), { status: 0, stderr: /Bundling.*Gathering types \.\.\.\n$/s });
+});
+
+t.test('for npm start, a slow step repeats its line', async (t) => {
+  const untilSeen = "const timer = setInterval(() => existsSync('seen') && clearInterval(timer), 20);";
+  write('scripts/bundle.mjs', `import { existsSync } from 'node:fs'; ${untilSeen}`);
+  write('start.mjs', "await (await import('./scripts/bootstrap.mjs')).bootstrap({ showsProgress: true });");
+  const child = spawn(process.execPath, ['start.mjs'], { cwd: checkout });
+  let printed = '';
+  child.stderr.on('data', (text) => {
+    printed += text;
+    if (/^Bundling \.\.\. \(\d+ s\)$/m.test(printed)) write('seen', '');
+  });
+  t.same(await once(child, 'close'), [0, null], printed);
 });
 
 t.test('a read-only checkout works if it is built, and says what to do if it is not', async (t) => {

@@ -40,8 +40,8 @@ type TestProcess = { readonly child: ChildProcess; readonly exited: Promise<numb
 function start(args: readonly string[], env: NodeJS.ProcessEnv, channel: 'ipc' | 'ignore'): TestProcess {
   const child = spawn(process.execPath, args, {
     cwd: root,
-    // All files get the same seed, even if it is random.
-    env: { ...withoutAws(process.env, awsHome), TEST_SEED: String(testSeed), ...env },
+    // All files get the same seed, even if it is random. `kvctl up` takes a free port instead of 4222.
+    env: { ...withoutAws(process.env, awsHome), TEST_SEED: String(testSeed), RINGRAFT_DEFAULT_PORT: '0', ...env },
     stdio: ['ignore', 'pipe', 'pipe', channel],
   });
   const exited = new Promise<number>((done, fail) => child.on('error', fail).on('close', (code) => done(code ?? 1)));

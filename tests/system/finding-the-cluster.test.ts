@@ -26,6 +26,7 @@ t.test('commands find their cluster', (t) =>
     try {
       const up = await kvctl(project, 'up', '--cluster', 'shop', '--nodes', '1', '--shards', '1', '--port', '0');
       t.equal(up.code, 0, up.err);
+      t.match(up.err, 'the cluster "shop" is ready\n');
       const url = up.out.trim();
 
       t.match(await kvctl(deep, 'put', 'k', 'v'), { code: 0 });
@@ -59,7 +60,14 @@ t.test('commands find their cluster', (t) =>
         out: '',
         err: `no local cluster is running (looked in ${state})\n`,
       });
+
+      t.match(await kvctl(deep, 'up'), { code: 0, out: `${url}\n`, err: `using the local cluster in ${state}.` });
+      const separate = await kvctl(deep, 'up', '--fresh', '--nodes', '1', '--shards', '1', '--port', '0');
+      t.match(separate, { code: 0, err: 'note: this starts a separate cluster' });
+      t.equal((await kvctl(deep, 'get', 'k')).code, 3);
+      t.equal((await kvctl(project, 'get', 'k')).out, 'v');
     } finally {
+      await killLocalCluster(join(deep, '.ringraft'));
       await killLocalCluster(state);
     }
   }),

@@ -150,11 +150,11 @@ t.test('wrong arguments are refused by name', async (t) => {
   await t.rejects(cluster.killLeader({ bucket: 'carts', key: 'a' }), { code: 'BAD_REQUEST', message: /leaderless/ });
   for (const [options, message] of [
     [{ node: 1 }, /unknown option "?node/],
-    [{ nodes: 0 }, /nodes must be a whole number from 1/],
-    [{ buckets: { a: { indexes: { b: { unique: true } } } } }, /on of index b/],
+    [{ nodes: 0 }, /nodes must be an integer from 1/],
+    [{ buckets: { a: { indexes: { b: { unique: true } } } } }, /"on" of index b/],
     [{ buckets: { a: { indexes: [{ on: '$.b' }] } } }, /name of an index of bucket a/],
-    [{ secure: { applications: { shop: 'orders' } } }, /application shop must be a list/],
-    [{ secure: { applications: { shop: ['a.*'] } } }, /give a bucket/],
+    [{ secure: { applications: { shop: 'orders' } } }, /application shop must be an array of strings/],
+    [{ secure: { applications: { shop: ['a.*'] } } }, /invalid grant "a\.\*": use BUCKET/],
   ] as const) {
     await t.rejects(startTestCluster(options as TestClusterOptions), { code: 'BAD_REQUEST', message });
   }

@@ -106,7 +106,7 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
   const told = refreshed.stdout.toString();
   if (hasWildcards) t.match(told, 'app-shop no longer has the wildcards: kv.*.orders kv.*.orders.>');
   if (lacksWatches) {
-    t.match(told, /app-web may also publish: .*kv\.watch\.carts\.web\.>/);
+    t.match(told, /app-web may also publish to: .*kv\.watch\.carts\.web\.>/);
     t.match(told, /nats-server --signal reload/);
   }
   const fresh = join(root, 'fresh');

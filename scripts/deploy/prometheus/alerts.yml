@@ -94,7 +94,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'Nodes of another cluster named {{ $labels.cluster }} answer its clients'
+          summary: 'Nodes of another cluster named {{ $labels.cluster }} are responding to its clients'
       - alert: RingraftTwoClusters
         expr: max by (cluster) (ringraft_stray_majority) == 1
         for: 1m

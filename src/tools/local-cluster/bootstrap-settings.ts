@@ -110,7 +110,7 @@ const idsOf = (nodes: ClusterConfig['nodes']): string =>
 const hasMembers = ({ config, members }: BootstrappedCluster, { nodes }: ClusterConfig): boolean =>
   idsOf(nodes) === [...members].sort().join() && idsOf(nodes) !== idsOf(config.nodes);
 
-const anew = '`kvctl up --fresh` deletes its data and begins anew';
+const anew = 'To delete all data and start a new cluster, use `kvctl up --fresh`';
 
 /**
  * Throws CONFLICT if a configuration file contradicts the bootstrap settings. `isItsOwn` means that the cluster was
@@ -126,9 +126,12 @@ export function checkFile(founded: BootstrappedCluster, path: string, isItsOwn: 
     return name !== 'nodes' || !hasMembers(founded, given);
   });
   if (wrong.length === 0) return;
-  const told = wrong.map((name) => `${name}: founded with ${before[name]}, ${path} says ${texts[name]}`);
-  const nodes = wrong.includes('nodes') ? '; `kvctl node` adds and removes nodes' : '';
-  throw new RingraftError('CONFLICT', `the cluster here cannot be changed so: ${told.join('; ')}${nodes}; ${anew}`);
+  const told = wrong.map((name) => `${name} is ${before[name]} in the cluster, but ${texts[name]} in the file`);
+  const nodes = wrong.includes('nodes') ? ', and change nodes with `kvctl node add` or `kvctl node decommission`' : '';
+  throw new RingraftError(
+    'CONFLICT',
+    `${path} conflicts with the existing local cluster: ${told.join('; ')}. Correct the file${nodes}. ${anew}`,
+  );
 }
 
 export type Counts = { readonly shards?: number | undefined; readonly nodes?: number | undefined };
@@ -136,12 +139,12 @@ export type Counts = { readonly shards?: number | undefined; readonly nodes?: nu
 /** Throws CONFLICT if `--shards` or `--nodes` contradicts the existing cluster. */
 export function checkCounts({ config, members }: BootstrappedCluster, { shards, nodes }: Counts): void {
   if (shards !== undefined && shards !== config.shards) {
-    const what = `the cluster here was founded with ${counted(config.shards, 'shard')}; \`kvctl cluster grow-shards\` makes more while it runs`;
-    throw new RingraftError('CONFLICT', `--shards ${shards}: ${what}; ${anew}`);
+    const what = `the local cluster was created with ${counted(config.shards, 'shard')}. To add shards, use \`kvctl cluster grow-shards\``;
+    throw new RingraftError('CONFLICT', `--shards ${shards}: ${what}. ${anew}`);
   }
   if (nodes === undefined || nodes === config.nodes.length || nodes === members.length) return;
-  const what = `the cluster here has ${counted(members.length, 'node')}: ${members.join(', ')}`;
-  throw new RingraftError('CONFLICT', `--nodes ${nodes}: ${what}; \`kvctl node add\` adds one while it runs; ${anew}`);
+  const what = `the local cluster has ${counted(members.length, 'node')}: ${members.join(', ')}`;
+  throw new RingraftError('CONFLICT', `--nodes ${nodes}: ${what}. To add a node, use \`kvctl node add\`. ${anew}`);
 }
 
 /** Returns the settings that were fixed when the cluster was bootstrapped. They override those in `given`. */

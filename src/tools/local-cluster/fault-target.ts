@@ -32,7 +32,8 @@ class LocalFaultProcesses implements FaultProcesses {
 
   private now(): LocalState {
     const state = readState(this.stateDirectory);
-    if (state === undefined) throw new RingraftError('UNREACHABLE', 'the local cluster was stopped meanwhile');
+    if (state === undefined)
+      throw new RingraftError('UNREACHABLE', 'another command has stopped the local cluster. Start it with `kvctl up`');
     return state;
   }
 

@@ -1,4 +1,5 @@
 export { localConfig } from './access.js';
+export { type PreferredPorts, portOfUrl, portsOf, readAddress, type SavedAddress, saveAddress } from './address.js';
 export { type BootstrappedCluster, checkCounts, checkFile, readBootstrappedCluster } from './bootstrap-settings.js';
 export { localFaultTarget } from './fault-target.js';
 export { readMembership, recordAdded, recordRemoved } from './membership.js';

@@ -1,7 +1,9 @@
 /** Finds and installs nats-server on this machine. The setup script of a checkout uses this too. */
-import { spawnSync } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { messageOf, RingraftError } from '../../base/index.js';
 import { type Environment, programPath } from './programs.js';
+
+const maxOutputBytes = 64 << 20;
 
 type Step = { readonly what: string; readonly command: string; readonly args: readonly string[] };
 
@@ -18,10 +20,10 @@ export function natsServerPath(env: Environment): string | undefined {
 export function findNatsServer(env: Environment): string {
   const found = natsServerPath(env);
   if (found !== undefined) return found;
-  const ours = installSteps(env).length > 0 ? '`kvctl up --install-nats` installs it, or ' : '';
+  const ours = installSteps(env).length > 0 ? 'Run `kvctl up --install-nats`, install it yourself' : 'Install it';
   throw new RingraftError(
     'UNREACHABLE',
-    `nats-server is missing: ${ours}install it (https://nats.io/download) or set NATS_SERVER to its path`,
+    `nats-server is missing. ${ours} (https://nats.io/download), or set NATS_SERVER to its path`,
   );
 }
 
@@ -54,14 +56,17 @@ function installSteps(env: Environment): readonly Step[] {
 }
 
 /** Installs nats-server if it is missing. Throws UNREACHABLE with the installer's output if that fails. */
-export function installNatsServer(env: Environment, say: (text: string) => void): void {
+export async function installNatsServer(env: Environment, say: (text: string) => void): Promise<void> {
   if (natsServerPath(env) !== undefined) return;
   for (const { what, command, args } of installSteps(env)) {
     say(`${what} ...`);
-    const { status, stdout, stderr, error } = spawnSync(command, args, { encoding: 'utf8' });
-    if (status === 0) continue;
-    const reason = error === undefined ? `${stdout}${stderr}`.trim() : messageOf(error);
-    throw new RingraftError('UNREACHABLE', `${what} failed: ${reason}`);
+    await new Promise<void>((resolve, reject) => {
+      execFile(command, args, { maxBuffer: maxOutputBytes }, (error, stdout, stderr) => {
+        if (error === null) return resolve();
+        const reason = `${stdout}${stderr}`.trim() || messageOf(error);
+        reject(new RingraftError('UNREACHABLE', `${what} failed: ${reason}`));
+      }).stdin?.end();
+    });
   }
   findNatsServer(env);
 }

@@ -33,3 +33,16 @@ export const accepts = (host: string, port: number): Promise<boolean> =>
     };
     socket.on('connect', () => settle(true)).on('error', () => settle(false));
   });
+
+/** Both tests are needed: macOS lets a program listen on the loopback address of a port that another has on all addresses. */
+export const isFree = async (port: number): Promise<boolean> =>
+  (await canListen('127.0.0.1', port)) && !(await accepts('127.0.0.1', port));
+
+/** Returns a distinct port for each entry: the preferred one if it is free, and otherwise any free one. */
+export async function choosePorts(preferred: readonly (number | undefined)[]): Promise<readonly number[]> {
+  const kept: (number | undefined)[] = [];
+  for (const port of preferred) kept.push(port && !kept.includes(port) && (await isFree(port)) ? port : undefined);
+  const wanted = preferred.filter((port) => port !== undefined);
+  const spare = (await freePorts(preferred.length + wanted.length)).filter((port) => !wanted.includes(port));
+  return kept.map((port) => port ?? (spare.pop() as number));
+}

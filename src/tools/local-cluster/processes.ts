@@ -56,7 +56,8 @@ export function startDetached(
   const child: ChildProcess = spawn(command, args, { detached: true, stdio: ['ignore', log, log], env });
   closeSync(log);
   child.on('error', () => {});
-  if (child.pid === undefined) throw new RingraftError('UNREACHABLE', `cannot start ${command}`);
+  if (child.pid === undefined)
+    throw new RingraftError('UNREACHABLE', `cannot start ${command}: check that it exists and is executable`);
   child.unref();
   return processOf(child.pid);
 }
@@ -77,7 +78,11 @@ export const systemProcesses: LocalProcesses = {
     try {
       process.kill(target.pid, signal);
     } catch (cause) {
-      throw new RingraftError('DENIED', `process ${target.pid} is another user's: ${messageOf(cause)}`, { cause });
+      throw new RingraftError(
+        'DENIED',
+        `cannot signal process ${target.pid}: ${messageOf(cause)}. Run this as the user who started the cluster`,
+        { cause },
+      );
     }
     return true;
   },

@@ -77,13 +77,13 @@ async function lookAt(client: RingraftClient, { nodes }: LocalState): Promise<Fo
     marks[`${node.id} answers`] = status === undefined ? 0 : 1;
     if (status === undefined) {
       marks[`${node.id} works`] = workOf(node);
-      missing.push(`${node.id} does not answer yet`);
+      missing.push(`${node.id} is not responding yet`);
       continue;
     }
     const { snapshotsInstalled: installed = 0, snapshotBytesReceived: received = 0 } = status.counters;
     marks[`${node.id} receives`] = received;
     marks[`${node.id} installs`] = installed;
-    if (received > 0) missing.push(`${node.id} gets snapshots (${installed} installed)`);
+    if (received > 0) missing.push(`${node.id} is receiving Raft snapshots (${installed} installed)`);
   }
   const { map, shards } = await fetchHealth(client, requestTimeoutMs);
   const led = shards.filter(({ leader }) => leader !== null).length;
@@ -96,10 +96,10 @@ async function lookAt(client: RingraftClient, { nodes }: LocalState): Promise<Fo
   if (isServing) {
     const isRising = levelOf(map) < newestFeatureLevel && (await isLevelRising(client, nodes));
     const responses = statuses.filter((status) => status !== undefined);
-    return { missing: isRising ? ['the feature level is rising'] : [], marks, statuses: responses };
+    return { missing: isRising ? ['the cluster is enabling its newest features'] : [], marks, statuses: responses };
   }
-  if (map.epoch === 0) missing.unshift('not every node has begun');
-  else if (led < shards.length) missing.unshift(`${led} of ${counted(shards.length, 'shard')} led`);
+  if (map.epoch === 0) missing.unshift('not all nodes have joined yet');
+  else if (led < shards.length) missing.unshift(`leaders elected for ${led} of ${counted(shards.length, 'shard')}`);
   return { missing, marks };
 }
 
@@ -158,7 +158,7 @@ export async function untilReady(
       progressMs = clock.nowMs();
     }
     if (clock.nowMs() - progressMs < stallTimeoutMs) continue;
-    const message = `the cluster is not ready, and nothing has changed for ${stallTimeoutMs / 1000} s: ${failure ?? text}`;
+    const message = `the cluster is not ready, and has made no progress for ${stallTimeoutMs / 1000} s: ${failure ?? text}. See the logs in ${stateDirectory}/logs`;
     throw new RingraftError('UNREACHABLE', message);
   }
 }

@@ -36,8 +36,11 @@ export function requireLocalNode(stateDirectory: string, state: LocalState, id: 
   const ids = [...new Set([...members, ...state.nodes.map((node) => node.id)])];
   if (!ids.includes(id)) {
     const wasRemoved = readMembership(stateDirectory).removed.includes(id);
-    const advice = wasRemoved ? `. It was removed: \`kvctl node add ${id}\` adds it as a new node` : '';
-    throw new RingraftError('BAD_REQUEST', `there is no node ${id} here; there are ${ids.join(', ')}${advice}`);
+    const advice = wasRemoved ? `. It was removed. To add it as a new node, run \`kvctl node add ${id}\`` : '';
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `the local cluster has no node ${id} (its nodes are ${ids.join(', ')})${advice}`,
+    );
   }
   return state.nodes.find((node) => node.id === id);
 }
@@ -49,7 +52,7 @@ export function requireLocalNode(stateDirectory: string, state: LocalState, id: 
 export function untilEnded(control: LocalPorts & Waiter, node: LocalNode, timeoutMs: number): Promise<boolean> {
   return waitUntil(control, {
     unmet: () =>
-      `${node.id} (process ${node.pid}) has not ended; \`kvctl node stop ${node.id} --kill\` ends it at once`,
+      `${node.id} (process ${node.pid}) has not stopped yet. To kill it, run \`kvctl node stop ${node.id} --kill\``,
     timeoutMs,
     look: async () => !control.processes.isRunning(node),
     onSilence: () => {},
@@ -124,7 +127,7 @@ async function lastChance({ processes, clock }: LocalControl, node: LocalNode, n
 
 function untilDispensable(control: LocalControl, client: RingraftClient, restart: Restart): Promise<boolean> {
   const { id, timeoutMs, note, inWords } = restart;
-  let obstacle: Obstacle = { type: 'unanswered', why: 'the cluster has not answered' };
+  let obstacle: Obstacle = { type: 'unanswered', why: 'the cluster has not responded' };
   const meet = (met: Obstacle): void => {
     obstacle = met;
     note(met);
@@ -160,7 +163,7 @@ async function untilBack(control: LocalControl, client: RingraftClient, restart:
     return reason === undefined;
   };
   const onSilence = (why: string): void => meet({ type: 'unanswered', why });
-  const unmet = () => `${id} is not back: ${inWords(obstacle)}`;
+  const unmet = () => `${id} was started, but is not ready: ${inWords(obstacle)}`;
   const isDone = await waitUntil(control, { unmet, timeoutMs, look, onSilence });
   if (hasDied) throw stoppedByItself(control.stateDirectory, id);
   return isDone;

@@ -4,15 +4,17 @@ import { join, relative } from 'node:path';
 import { payloadSetting, RingraftError, readTextFile } from '../../base/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import { fileNames, leafBlockAt } from '../security/index.js';
+import type { PreferredPorts } from './address.js';
 import { type BrokerPlan, leafPortAt } from './broker-cluster.js';
-import { accepts, canListen, freePorts } from './ports.js';
+import { choosePorts, isFree } from './ports.js';
 
 const host = '127.0.0.1';
 
 type Options = {
   readonly stateDirectory: string;
-  /** 0 chooses a free port or, in a secured cluster, the configured one. */
+  /** 0 chooses the preferred port, or else a free one or, in a secured cluster, the configured one. */
   readonly port: number;
+  readonly preferred?: PreferredPorts | undefined;
   readonly secureDirectory?: string | undefined;
 };
 
@@ -20,8 +22,8 @@ type Layout = { readonly port: number; readonly configText: string; readonly lea
 
 const portOf = ([server = '']: readonly string[]): number => Number(new URL(server).port);
 
-async function openLayout({ port }: Options): Promise<Layout> {
-  const [freePort = 0, leafPort = 0] = await freePorts(2);
+async function openLayout({ port, preferred }: Options): Promise<Layout> {
+  const [freePort = 0, leafPort = 0] = await choosePorts([port || preferred?.client[0], preferred?.leaf[0]]);
   const leaf = leafPortAt(leafPort);
   return { port: port || freePort, configText: payloadSetting + leaf.text, leafUrl: leaf.url };
 }
@@ -33,10 +35,11 @@ async function openLayout({ port }: Options): Promise<Layout> {
 async function securedLayout(options: Options, secureDirectory: string, given: ClusterConfig): Promise<Layout> {
   const path = join(secureDirectory, fileNames.server);
   const configuredPort = portOf(given.nats.servers);
-  const port = options.port || configuredPort;
+  const [lastPort] = options.preferred?.client ?? [];
+  const port = options.port || (lastPort !== undefined && (await isFree(lastPort)) ? lastPort : configuredPort);
   const configuredLeafPort = given.jetstreamLeafServers && portOf(given.jetstreamLeafServers);
-  const keepsLeafPort = configuredLeafPort && port === configuredPort && (await canListen(host, configuredLeafPort));
-  const [leafPort] = keepsLeafPort ? [configuredLeafPort] : await freePorts(1);
+  const wantedLeafPort = port === configuredPort ? configuredLeafPort : options.preferred?.leaf[0];
+  const [, leafPort] = await choosePorts([port, wantedLeafPort]);
   const block = leafBlockAt(readTextFile(path), `${host}:${leafPort}`);
   const usedPort = block === undefined ? configuredLeafPort : leafPort;
   return {
@@ -47,7 +50,7 @@ async function securedLayout(options: Options, secureDirectory: string, given: C
   };
 }
 
-/** Throws CONFLICT if the client port is in use. */
+/** Throws CONFLICT if the client port was requested or configured, and is in use. */
 export async function planSingleBroker(
   options: Options,
   natsServer: string,
@@ -56,7 +59,11 @@ export async function planSingleBroker(
   const { secureDirectory, stateDirectory } = options;
   const { port, configText, leafUrl } =
     secureDirectory === undefined ? await openLayout(options) : await securedLayout(options, secureDirectory, given);
-  if (await accepts(host, port)) throw new RingraftError('CONFLICT', `something listens on port ${port} already`);
+  const isRequired = options.port !== 0 || secureDirectory !== undefined;
+  if (isRequired && !(await isFree(port))) {
+    const advice = 'Stop the program that uses it, or choose another port with --port';
+    throw new RingraftError('CONFLICT', `cannot listen on port ${port}, which is in use or reserved. ${advice}`);
+  }
   const configPath = join(stateDirectory, 'broker.conf');
   writeFileSync(configPath, configText);
   return {

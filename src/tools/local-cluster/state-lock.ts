@@ -47,7 +47,10 @@ export function withStateLock<T>(directory: string, work: () => T): T {
       rmSync(path, { force: true });
     }
     if (performance.now() > deadlineMs) {
-      throw new RingraftError('BUSY', `process ${rival.pid} holds the lock on ${directory}`);
+      throw new RingraftError(
+        'BUSY',
+        `process ${rival.pid} holds the lock on ${directory}. Try again when it has finished`,
+      );
     }
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, randomBetween(systemRandom, 1, maxBackoffMs));
   }

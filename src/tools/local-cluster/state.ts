@@ -94,7 +94,10 @@ export function writeState(directory: string, state: LocalState): void {
 export function createState(directory: string, state: LocalState): void {
   withStateLock(directory, () => {
     if (readState(directory) !== undefined) {
-      throw new RingraftError('CONFLICT', 'another command is starting a local cluster here');
+      throw new RingraftError(
+        'CONFLICT',
+        'another command is starting a local cluster here. Try again when it has finished',
+      );
     }
     writeState(directory, state);
   });
@@ -104,7 +107,8 @@ export function createState(directory: string, state: LocalState): void {
 export function changeState(directory: string, change: (state: LocalState) => LocalState): LocalState {
   return withStateLock(directory, () => {
     const state = readState(directory);
-    if (state === undefined) throw new RingraftError('UNREACHABLE', 'the local cluster was stopped meanwhile');
+    if (state === undefined)
+      throw new RingraftError('UNREACHABLE', 'another command has stopped the local cluster. Start it with `kvctl up`');
     const changed = change(state);
     writeState(directory, changed);
     return changed;

@@ -10,9 +10,10 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { RingraftError, readTextFile } from '../../base/index.js';
 import { type ClusterConfig, loadConfig, servesJetStream } from '../../protocol/config/index.js';
+import type { PreferredPorts } from './address.js';
 import { forgetOrigin, foundedSettings, recordOrigin } from './bootstrap-settings.js';
 import { type BrokerPlan, planBrokerCluster } from './broker-cluster.js';
-import { startBroker, untilAccepts } from './brokers.js';
+import { logSizeOf, startBroker, untilAccepts, untilOwnsPort } from './brokers.js';
 import { forgetMembership } from './membership.js';
 import { findNatsServer } from './nats-server.js';
 import { isClusterRunning, memberIds, startNode } from './nodes.js';
@@ -38,6 +39,8 @@ export type StartOptions = {
   readonly stateDirectory: string;
   /** The port of nats-server. 0 chooses a free one or, in a secured cluster, the configured one. */
   readonly port: number;
+  /** Ports to use instead of arbitrary free ones, if they are free. */
+  readonly preferred?: PreferredPorts | undefined;
   readonly nodes?: number | undefined;
   readonly shards?: number | undefined;
   /** Whether to delete the data of an earlier cluster first. */
@@ -122,7 +125,7 @@ export async function startLocalCluster(
   const { processes } = ports;
   const before = readState(stateDirectory);
   if (before !== undefined && isClusterRunning(before, processes)) {
-    throw new RingraftError('CONFLICT', `a local cluster runs already, at ${serverText(before)}`, {
+    throw new RingraftError('CONFLICT', `a local cluster is already running at ${serverText(before)}`, {
       fields: { natsUrl: serverText(before) },
     });
   }
@@ -134,12 +137,12 @@ export async function startLocalCluster(
     forgetOrigin(stateDirectory);
   }
   mkdirSync(join(stateDirectory, 'logs'), { recursive: true });
-  const { secureDirectory } = options;
+  const { secureDirectory, preferred } = options;
   const natsServer = findNatsServer(env);
   const plan =
     options.backend === undefined
       ? { brokers: await sharedBrokers(options, natsServer, given), topology: undefined }
-      : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend, secureDirectory);
+      : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend, secureDirectory, preferred);
   const { path, config } = writeEffectiveConfig(options, plan.brokers);
   const { source = options.configPath } = options;
   if (options.isFounded !== true) recordOrigin(stateDirectory, source, loadConfig(options.configPath));
@@ -161,7 +164,13 @@ export async function startLocalCluster(
     changeState(stateDirectory, (now) => ({ ...now, topology }));
     await untilShaped(stateDirectory, topology, ports);
   }
+  const logOffsets = plan.brokers.map(({ name }) => logSizeOf(stateDirectory, name));
   for (const broker of plan.brokers) state = startBroker(stateDirectory, broker, processes);
+  for (const [at, broker] of preferred === undefined ? [] : state.brokers.entries()) {
+    if (await untilOwnsPort(stateDirectory, broker, logOffsets[at] ?? 0, ports)) continue;
+    // Another program has probably taken a preferred port. No node has been started, so none has connected to it.
+    return startLocalCluster({ ...options, preferred: undefined }, env, ports);
+  }
   for (const broker of state.brokers) await untilAccepts(stateDirectory, broker, ports);
   for (const id of memberIds(stateDirectory, path)) state = startNode(stateDirectory, id, processes);
   return state;

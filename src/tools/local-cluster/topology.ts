@@ -29,10 +29,11 @@ import {
   tearDownNetns,
 } from '../faults/index.js';
 import { fileNames, leafBlockAt } from '../security/index.js';
+import type { PreferredPorts } from './address.js';
 import { type BrokerPlan, leafPortAt } from './broker-cluster.js';
 import { natsServerVersion } from './nats-server.js';
 import { logPathOf, logTail } from './paths.js';
-import { freePorts } from './ports.js';
+import { choosePorts } from './ports.js';
 import { type LocalPorts, startCommand, untilStopped } from './processes.js';
 import type { Backend, LocalState, LocalTopology } from './state.js';
 
@@ -81,13 +82,14 @@ export async function planTopology(
   natsServer: string,
   backend: Backend,
   secureDirectory?: string,
+  preferred?: PreferredPorts,
 ): Promise<TopologyPlan> {
   const directory = join(stateDirectory, 'brokers');
   mkdirSync(directory, { recursive: true });
   // The name is short, because a socket path is limited to about 100 characters and the user chooses the directory.
   const controlSocket = join(directory, 'faults.sock');
   const { hosts, config } =
-    backend === 'proxy' ? await proxyGround(nodes, controlSocket) : await netnsGround(nodes, controlSocket);
+    backend === 'proxy' ? await proxyGround(nodes, controlSocket, preferred) : await netnsGround(nodes, controlSocket);
   const configPath = join(directory, 'faults.json');
   const login = secureDirectory && nodeLoginIn(secureDirectory);
   writeFileSync(configPath, `${JSON.stringify({ ...config, login }, null, 2)}\n`);
@@ -113,7 +115,8 @@ export async function planTopology(
       secureDirectory === undefined ? text + leaf.text : secured(text, host, directory, secureDirectory),
     );
     const command = [...host.prefix, natsServer, '-c', path];
-    return { name, url: `nats://${address}:${clientPort}`, command, leafUrl: leaf.url };
+    const scheme = secureDirectory === undefined ? 'nats' : 'tls';
+    return { name, url: `${scheme}://${address}:${clientPort}`, command, leafUrl: leaf.url };
   });
   const topology: LocalTopology = {
     backend,
@@ -142,16 +145,22 @@ function secured(text: string, { address, leafPort }: Host, directory: string, s
 }
 
 /** Plans a proxy for every pair of brokers, and between every node and each port of its broker. */
-async function proxyGround(nodes: readonly string[], controlSocket: string): Promise<NetworkLayout> {
+async function proxyGround(
+  nodes: readonly string[],
+  controlSocket: string,
+  preferred: PreferredPorts | undefined,
+): Promise<NetworkLayout> {
   const pairCount = (nodes.length * (nodes.length - 1)) / 2;
-  const ports = [...(await freePorts(5 * nodes.length + pairCount))];
+  const wanted = nodes.flatMap((_, at) => [preferred?.client[at], preferred?.leaf[at]]);
+  // The ports that users see come first. The internal ones are taken from the end.
+  const ports = [...(await choosePorts([...wanted, ...Array<undefined>(3 * nodes.length + pairCount)]))];
   const next = (): number => ports.pop() as number;
-  const places = nodes.map((node) => ({
+  const places = nodes.map((node, at) => ({
     node,
     address: loopback,
-    clientPort: next(),
+    clientPort: ports[2 * at] as number,
     routePort: next(),
-    leafPort: next(),
+    leafPort: ports[2 * at + 1] as number,
   }));
   const links = places.map(({ node, clientPort }) => ({ node, listenPort: next(), targetPort: clientPort }));
   const leafLinks = places.map(({ node, leafPort }) => ({ node, listenPort: next(), targetPort: leafPort }));
@@ -215,7 +224,7 @@ export async function untilShaped(stateDirectory: string, topology: LocalTopolog
     }
     if (faultServer === undefined || !processes.isRunning(faultServer) || clock.nowMs() > deadlineMs) {
       const tail = logTail(logPathOf(stateDirectory, faultServerName));
-      throw new RingraftError('UNREACHABLE', `the fault server did not start:\n${tail}`);
+      throw new RingraftError('UNREACHABLE', `the fault server did not start. The end of its log:\n${tail}`);
     }
   }
 }

@@ -95,9 +95,11 @@ export async function createSecureDirectory(
   const files = new SecureFiles(directory);
   const isSecured = files.has(stateFile);
   if (!force && !files.isEmpty()) {
-    const keep = '--add-app, --remove-app, --rotate-key or --renew-certificate (with --host: other names) change it';
-    const hint = isSecured ? `${keep}, --force writes new keys` : '--force writes into it all the same';
-    throw new RingraftError('CONFLICT', `${directory} ${isSecured ? 'is secured already' : 'is not empty'}; ${hint}`);
+    const keep = 'Change it with --add-app, --remove-app, --rotate-key or --renew-certificate';
+    const hint = isSecured
+      ? `${keep}, or replace all keys with --force`
+      : 'Choose another directory, or use --force to write into it';
+    throw new RingraftError('CONFLICT', `${directory} ${isSecured ? 'is already secured' : 'is not empty'}. ${hint}`);
   }
   files.makeDirectory();
   if (force) forgetApplications(files);
@@ -158,7 +160,7 @@ export async function changeSecureDirectory(directory: string, change: SecureCha
 }
 
 const noSuchUser = (directory: string, user: string): RingraftError =>
-  new RingraftError('NOT_FOUND', `${directory} has no user ${user}`);
+  new RingraftError('NOT_FOUND', `${directory} has no login ${user}`);
 
 function changed(state: SecurityState, { add, remove }: SecureChange): SecurityState {
   const missing = remove.find((name) => !state.applications.some((application) => application.name === name));
@@ -222,7 +224,9 @@ export function jetStreamSubjectsIn(files: SecureFiles): JetStreamSubjects {
   try {
     return JSON.parse(files.read(fileNames.nodes)) ?? {};
   } catch (cause) {
-    throw new RingraftError('CONFIG', `${files.pathOf(fileNames.nodes)} is not JSON: ${messageOf(cause)}`, { cause });
+    throw new RingraftError('CONFIG', `${files.pathOf(fileNames.nodes)} is not valid JSON: ${messageOf(cause)}`, {
+      cause,
+    });
   }
 }
 

@@ -194,13 +194,14 @@ function refreshUser(
     const missing = missingIn(list, wanted[direction]);
     if (missing.length === 0) continue;
     if (list.type === 'map' || (list.type === 'text' && list.isVariable)) {
-      problem = `what it may ${direction} is no list there; it lacks ${missing.join(' ')}`;
+      problem = `its ${direction} permissions in ${fileNames.server} are not a plain list. Add these subjects yourself: ${missing.join(' ')}`;
       continue;
     }
     added[direction] = missing;
     append(insertions, insertionInto(source, list, missing));
   }
-  if (evasive.size > 0) problem ??= 'transactions over several buckets are left out where its deny list may apply';
+  if (evasive.size > 0)
+    problem ??= 'some transactions over several buckets were not granted, because they could bypass its deny list';
   return { user: { name, added, problem }, insertions };
 }
 
@@ -238,13 +239,13 @@ export function refreshSecureDirectory(directory: string): Refreshed {
   if (text !== source) {
     assert(
       refresh(text).every((each) => each.insertions.length === 0),
-      'the rights that were added are there',
+      'a second refresh finds no missing permissions',
     );
     try {
       files.rewrite(fileNames.server, text);
     } catch (cause) {
       const outdated = users.filter(hasChanged).map(({ name }) => name);
-      const what = `cannot write ${path}, nothing was changed, and rights are outdated or missing for ${outdated.join(', ')}`;
+      const what = `cannot write ${path}, nothing was changed, and permissions are outdated or missing for ${outdated.join(', ')}`;
       throw new RingraftError('CONFIG', `${what}: ${messageOf(cause)}`, { cause });
     }
   }

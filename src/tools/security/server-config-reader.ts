@@ -38,8 +38,11 @@ class Reader {
 
   private unfinished(from: number): RingraftError {
     const line = this.source.slice(0, from).split('\n').length;
-    const what = 'half written, or no configuration of nats-server';
-    return new RingraftError('CONFIG', `${this.path} is ${what}: what begins in line ${line} has no end`);
+    const what = 'not a valid nats-server configuration';
+    return new RingraftError(
+      'CONFIG',
+      `${this.path} is ${what}: the block, list or string that begins in line ${line} is not closed`,
+    );
   }
 
   /** Matches a sticky expression at the current position, and advances past the match. */

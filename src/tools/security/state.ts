@@ -43,12 +43,17 @@ export function readSecurityState(directory: string): SecurityState {
   try {
     stored = JSON.parse(readFileSync(path, 'utf8')) as Stored;
   } catch (cause) {
-    const hint = `\`kvctl init --secure ${directory}\` writes one`;
-    throw new RingraftError('CONFIG', `${directory} is no secured directory (${hint}): ${messageOf(cause)}`, { cause });
+    const hint = `create one with \`kvctl init --secure ${directory}\``;
+    throw new RingraftError('CONFIG', `${directory} is not a secured directory (${hint}): ${messageOf(cause)}`, {
+      cause,
+    });
   }
   const { formatVersion: version, applications, ...rest } = stored;
   if (version !== formatVersion) {
-    throw new RingraftError('CONFIG', `${path} has format ${version}, this kvctl reads ${formatVersion}`);
+    throw new RingraftError(
+      'CONFIG',
+      `${path} has format ${version}, but this kvctl supports only format ${formatVersion}. Upgrade kvctl`,
+    );
   }
   return { ...rest, applications: applications.map(({ name, grants }) => ({ name, grants: grants.map(parseGrant) })) };
 }

@@ -9,6 +9,6 @@ export function publicKeyOf(seed: string, path: string): string {
   try {
     return fromSeed(Buffer.from(seed.trim())).getPublicKey();
   } catch (cause) {
-    throw new RingraftError('CONFIG', `${path} holds no seed of an nkey user`, { cause });
+    throw new RingraftError('CONFIG', `${path} does not contain a valid nkey user seed`, { cause });
   }
 }

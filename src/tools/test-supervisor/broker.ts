@@ -36,7 +36,8 @@ export type Broker = StartedCluster & {
 
 function applicationsOf(grantsByName: NonNullable<ClusterPlan['applications']>): readonly Application[] {
   return Object.entries(grantsByName).map(([name, grants]) => {
-    if (grants.length === 0) throw new RingraftError('BAD_REQUEST', `the application ${name} has no bucket`);
+    if (grants.length === 0)
+      throw new RingraftError('BAD_REQUEST', `the application ${name} must be granted at least one bucket`);
     return { name: parseName(name, 'an application'), grants: grants.map(parseGrant) };
   });
 }

@@ -66,7 +66,10 @@ export class Inspector {
     const shard = map && shardIn(map, choice);
     const voters = shard?.replicas.filter(({ nodeId }) => reachable.includes(nodeId)).length ?? 0;
     if (shard === undefined || 2 * voters <= shard.replicas.length) {
-      throw new RingraftError('BAD_REQUEST', 'the shard can have no leader: most of its nodes are killed or cut off');
+      throw new RingraftError(
+        'BAD_REQUEST',
+        'the shard cannot elect a leader, because a majority of its nodes are killed or isolated',
+      );
     }
     return agreedLeader(await this.statuses(reachable), shard.id);
   }

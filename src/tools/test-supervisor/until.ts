@@ -22,7 +22,7 @@ export async function until<T>(what: string, look: () => Promise<T | undefined>,
     }
     const waitedMs = systemClock.nowMs() - startedMs;
     if (waitedMs > timeoutMs) {
-      const message = `the test cluster waited ${timeoutMs / 1000} s for ${what}${reason}`;
+      const message = `the test cluster timed out after ${timeoutMs / 1000} s waiting for ${what}${reason}`;
       throw new RingraftError('TIMEOUT', message, { happened: 'unknown' });
     }
     await pause(systemClock, Math.min(maxPauseMs, 1 + waitedMs / 10));

@@ -22,25 +22,25 @@ const defaultShards = 4;
 
 const countUpTo = (max: number): OptionKind<number> =>
   optionKind(
-    `a whole number from 1 to ${max}`,
+    `an integer from 1 to ${max}`,
     (value) => Number.isInteger(value) && Number(value) >= 1 && Number(value) <= max,
   );
 
 const byName = (what: string): OptionKind<Readonly<Record<string, unknown>>> =>
-  optionKind(`an object with ${what} under their names`, isRecord);
+  optionKind(`an object that maps names to ${what}`, isRecord);
 
 const texts = optionKind<readonly string[]>(
-  'a list of texts',
+  'an array of strings',
   (value) => Array.isArray(value) && value.every(text.accepts),
 );
 
 const clusterOptions = {
   nodes: countUpTo(9),
   shards: countUpTo(256),
-  buckets: byName('the settings of buckets'),
+  buckets: byName('bucket settings'),
   secure: optionKind<boolean | object>('true, false or an object', (value) => flag.accepts(value) || isRecord(value)),
 };
-const secureOptions = { applications: byName('the grants of applications') };
+const secureOptions = { applications: byName('lists of grants') };
 const indexOptions = { on: text, unique: flag };
 const choiceOptions = { bucket: text, key: textOrBytes, shard: number };
 
@@ -66,7 +66,7 @@ function bucketOf([name, given]: readonly [string, unknown]): PlannedBucket {
   const { indexes = {}, ...settings } = given as { readonly indexes?: object };
   const planned = namedIndexes(name, indexes).map(([index, each]) => {
     const { on, unique = false } = checked(typeof each === 'string' ? { on: each } : each, indexOptions);
-    checkArgument(`on of index ${index}`, on, text);
+    checkArgument(`"on" of index ${index}`, on, text);
     return { name: index, on: on as string, unique };
   });
   return { name, settings, indexes: planned };
@@ -95,5 +95,5 @@ export function choiceOf(given: object | undefined): ShardChoice | undefined {
   const { bucket, key, shard } = checked(given, choiceOptions);
   if (shard === undefined && key !== undefined) return { bucket: bucket ?? 'default', key };
   if (shard !== undefined && key === undefined && bucket === undefined) return { shard };
-  throw new RingraftError('BAD_REQUEST', 'name a leader by { bucket, key } or by { shard }');
+  throw new RingraftError('BAD_REQUEST', 'a leader must be selected with either { bucket, key } or { shard }');
 }

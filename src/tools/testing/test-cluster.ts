@@ -110,7 +110,7 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
     if (application === undefined) return { servers: url, config: adminConfig };
     const config = Object.hasOwn(applicationConfigs, application) ? applicationConfigs[application] : undefined;
     if (config !== undefined) return { servers: url, config };
-    const message = `the test cluster has no application ${JSON.stringify(application)}: name it in secure.applications`;
+    const message = `the test cluster has no application ${JSON.stringify(application)}. Add it to the option secure.applications`;
     throw new RingraftError('BAD_REQUEST', message);
   }
 
@@ -136,7 +136,8 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
       checkArgument('the options of connect', given, optionKinds.object);
       const { application, ...others } = ownOptions(given);
       const fixed = ['servers', 'config'].find((name) => name in others);
-      if (fixed !== undefined) throw new RingraftError('BAD_REQUEST', `a test cluster sets the option ${fixed} itself`);
+      if (fixed !== undefined)
+        throw new RingraftError('BAD_REQUEST', `the option ${fixed} cannot be given, because the test cluster sets it`);
       const client = connect({ ...others, ...login(application) });
       clients.push(client);
       return client;

@@ -45,7 +45,7 @@ t.test('up, down, up: shards, nodes with their zones, engine and data are as the
     await ok('down');
     const refused = await kvctl('up', '--shards', '8');
     t.equal(refused.code, 4);
-    t.match(refused.stderr, '--shards 8: the cluster here was founded with 4 shards');
+    t.match(refused.stderr, '--shards 8: the local cluster was created with 4 shards');
     await ok('up');
     t.equal(await ok('get', 'kept'), 'value');
     t.same(await zones(), before);
@@ -97,7 +97,10 @@ t.test('a node that cannot start does not take the others with it', (t) =>
     writeFileSync(data, 'no directory');
     const { code, stderr } = await kvctl('up');
     t.equal(code, 1);
-    t.match(stderr, /^n1, n2 go on: `kvctl status` .*\nkvctl: UNREACHABLE: node n3 stopped/m);
+    t.match(
+      stderr,
+      /^still running: n1, n2\. Check the cluster with `kvctl status`.*\nkvctl: UNREACHABLE: node n3 stopped/m,
+    );
     t.equal((await kvctl('get', 'kept')).stdout.toString(), 'value');
   }),
 );

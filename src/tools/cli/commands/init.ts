@@ -30,6 +30,7 @@ import { defaultPort, firstConfig, knownConfig, leafPortOf, parseHost, portOf } 
 import { plainJetStreamNote, securedJetStreamNote } from '../parts/jetstream-access.js';
 import { reportRefreshed } from '../parts/refreshed-rights.js';
 import { type ReloadInstructions, reloadInstructions } from '../parts/reload-instructions.js';
+import { localToSecure } from '../parts/securing-local.js';
 import { noteTransactionLimits } from '../parts/transaction-limits.js';
 
 const changes = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
@@ -45,7 +46,7 @@ const leafText = (port: number): string => `leafnodes {
 function writeServerConfig({ configPath, io }: Context, port: number, leaf: string): string | undefined {
   const path = join(dirname(configPath), fileNames.server);
   if (existsSync(path)) {
-    io.err.write(`kept ${path} as it is\n`);
+    io.err.write(`${path} already exists, and was not changed\n`);
     if (leaf !== '')
       io.err.write(`note: JetStream KV clients can list and watch keys only if it has these settings:\n${leaf}`);
     return undefined;
@@ -65,7 +66,7 @@ function writeServerConfig({ configPath, io }: Context, port: number, leaf: stri
 async function writePlain(context: Context, args: Arguments): Promise<void> {
   const { configPath, io } = context;
   if (existsSync(configPath) && !flag(args, 'force')) {
-    throw new RingraftError('CONFLICT', `${configPath} is there already; --force writes it anew`);
+    throw new RingraftError('CONFLICT', `${configPath} already exists. Use --force to overwrite it`);
   }
   const hosts = texts(args, 'host').map(parseHost);
   const urlsOf = (port: number): string[] =>
@@ -116,38 +117,61 @@ function checkChange(args: Arguments): void {
   );
   if (made === undefined) return;
   const hows: Readonly<Record<string, string>> = {
-    app: '--app makes a directory, a change keeps it: use --add-app',
-    jetstreamDomain: `the directory has a ${fileNames.nodes}: set jetstreamDomain there, and --refresh adds the rights`,
-    jetstreamDefault: `the directory has a ${fileNames.nodes}: set jetstreamDefault there, and --refresh adds the rights`,
+    app: '--app is only for a new directory. Use --add-app to change an existing one',
+    jetstreamDomain: `--jetstream-domain is only for a new directory. Set jetstreamDomain in the directory's ${fileNames.nodes}, then run this command with --refresh`,
+    jetstreamDefault: `--jetstream-default is only for a new directory. Set jetstreamDefault in the directory's ${fileNames.nodes}, then run this command with --refresh`,
   };
-  const how = hows[made] ?? `--${made} makes a directory, a change keeps it: use --force without it`;
+  const how =
+    hows[made] ??
+    `--${made} is only for a new directory, and cannot be combined with --add-app, --remove-app, --rotate-key or --renew-certificate`;
   throw new RingraftError('BAD_REQUEST', how);
 }
 
 async function create(context: Context, args: Arguments, directory: string): Promise<Secured> {
   const applications = parseApplications(texts(args, 'app'));
-  const known = knownConfig(context);
-  const { jetstreamManagesBuckets, ...first } = firstConfig(context, args, known);
+  const hasFile = context.args.config !== undefined || existsSync(context.configPath);
+  const found = localToSecure(context, args);
+  const source = hasFile ? context.configPath : found?.source;
+  const known = source === undefined ? undefined : knownConfig(source);
+  const local = found?.config.cluster === known?.cluster ? found : undefined;
+  const { jetstreamManagesBuckets = local?.config.jetstreamManagesBuckets, ...first } = firstConfig(
+    context,
+    args,
+    known,
+  );
   const { buckets, open } = firstBuckets(args, first.buckets, applications);
-  const config = { ...first, buckets };
-  if (known !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
+  // `kvctl up` serves JetStream KV clients without being asked to, so the user's file does not have the setting.
+  const keepsJetStream =
+    local?.config.jetstreamDefault === true && first.jetstreamDefault === undefined && !servesJetStream(first);
+  const jetstreamDefault =
+    args.jetstreamDefault === false && local !== undefined ? undefined : keepsJetStream || first.jetstreamDefault;
+  const config = { ...first, jetstreamDefault, buckets };
+  const kept = args.port === undefined ? local : undefined;
+  if (local !== undefined) context.io.err.write(`securing the local cluster in ${context.stateDirectory}\n`);
+  else if (known !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
   if (jetstreamManagesBuckets === true) {
     context.io.err.write(
-      'note: jetstreamManagesBuckets is left out, because it would let applications remove their buckets\n',
+      'note: jetstreamManagesBuckets is left out, because it would let applications remove their buckets. Create buckets for JetStream KV clients with `kvctl bucket create NAME --ordered`\n',
     );
   }
   const state = {
     cluster: config.cluster,
     subjectPrefix: config.subjectPrefix ?? 'kv',
     hosts: texts(args, 'host').map(parseHost),
-    port: portOf(args),
-    leafPort: leafPortOf(portOf(args)),
+    port: kept?.port ?? portOf(args),
+    leafPort: kept?.leafPort ?? leafPortOf(portOf(args)),
     applications,
   };
   const how = { nowMs: context.clock.wallMs(), force: flag(args, 'force') };
   const secured = await createSecureDirectory(directory, state, config, how);
   loadConfig(join(directory, fileNames.nodes));
-  if (open.length > 0) context.io.err.write(`note: ${openBucketsWords(args, open)}\n`);
+  const added =
+    local === undefined ? [] : [...new Set([...open, ...buckets.slice(first.buckets.length).map(({ name }) => name)])];
+  if (added.length > 0) {
+    context.io.err.write(
+      `note: if the cluster lacks these buckets, add them with \`kvctl bucket create\`: ${added.join(', ')}\n`,
+    );
+  } else if (open.length > 0) context.io.err.write(`note: ${openBucketsWords(args, open)}\n`);
   context.io.err.write(securedJetStreamNote(config, directory));
   return secured;
 }
@@ -178,7 +202,7 @@ async function report(context: Context, secured: Secured, { hint, next, notes }:
   const lines = [
     `wrote ${counted(files.length, 'file')} in ${directory}:`,
     ...files.map((name) => `  ${name}`),
-    'users, and where they may publish:',
+    'logins, and the subjects that each may publish to:',
     ...users.map((user) => `  ${user.name}: ${rightsOf(user, secured)}`),
     hint,
     ...next.map((command) => `  ${command}`),
@@ -195,7 +219,7 @@ async function refresh(context: Context, args: Arguments, directory: string): Pr
   if (other !== undefined) {
     throw new RingraftError(
       'BAD_REQUEST',
-      `--refresh updates rights and changes nothing else: leave out --${inKebabCase(other)}`,
+      `--refresh only updates permissions, and cannot be combined with --${inKebabCase(other)}`,
     );
   }
   if (args.jetstreamDomain !== undefined) context.warn('--jetstream-domain has no effect with --refresh');
@@ -207,7 +231,7 @@ async function secure(context: Context, args: Arguments, directory: string): Pro
   if (ofNewCluster !== undefined && ['refresh', ...changes].some((name) => args[name] !== undefined)) {
     throw new RingraftError(
       'BAD_REQUEST',
-      `${ofNewCluster} is for a new directory: use \`kvctl bucket create\` instead`,
+      `${ofNewCluster} is only for a new directory. Use \`kvctl bucket create\` instead`,
     );
   }
   if (flag(args, 'refresh')) return refresh(context, args, directory);
@@ -215,9 +239,9 @@ async function secure(context: Context, args: Arguments, directory: string): Pro
   if (change === undefined) {
     const secured = await create(context, args, directory);
     const nodes = loadConfig(join(directory, fileNames.nodes)).nodes.map(({ id }) => id);
-    const hint = `next, or all of it on this machine with \`kvctl up --secure ${shellWord(directory)}\`:`;
+    const hint = `next, start a local cluster with \`kvctl up --secure ${shellWord(directory)}\`, or start each program yourself:`;
     const notes = secured.needsRestart
-      ? ['stop a server and nodes that run with the files there were: it goes on letting their users in']
+      ? ['first stop any nats-server and nodes that use the old files: a running server still accepts the old keys']
       : [];
     await report(context, secured, { hint, next: nextAfterCreation(secured, nodes), notes });
     return;
@@ -226,7 +250,10 @@ async function secure(context: Context, args: Arguments, directory: string): Pro
   const secured = await changeSecureDirectory(directory, change, context.clock.wallMs());
   const buckets = loadConfig(join(directory, fileNames.nodes)).buckets.map(({ name }) => name);
   for (const { bucket } of change.add.flatMap(({ grants }) => grants)) {
-    if (!buckets.includes(bucket)) context.io.err.write(`note: the configuration has no bucket ${bucket}\n`);
+    if (!buckets.includes(bucket))
+      context.io.err.write(
+        `note: the configuration has no bucket ${bucket}. If the cluster lacks it too, run \`kvctl bucket create ${bucket}\`\n`,
+      );
   }
   await report(context, secured, reloadInstructions(secured));
 }
@@ -286,7 +313,7 @@ export const init: Command = {
       .option('renew-certificate', { type: 'boolean', describe: 'Issue a new server certificate from the same CA' })
       .option('refresh', {
         type: 'boolean',
-        describe: 'Update the permissions that an older version wrote',
+        describe: 'Update the permissions after an upgrade or a change of the JetStream settings',
       })
       .example('$0 init', 'write cluster.config.json for three nodes')
       .example(
@@ -305,7 +332,7 @@ export const init: Command = {
       if (idle !== undefined)
         throw new RingraftError(
           'BAD_REQUEST',
-          `${bucketOptionIn(args) ?? `--${inKebabCase(idle)}`} goes with --secure DIRECTORY`,
+          `${bucketOptionIn(args) ?? `--${inKebabCase(idle)}`} requires --secure DIRECTORY`,
         );
       await writePlain(context, args);
     } else {

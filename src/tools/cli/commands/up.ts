@@ -3,9 +3,9 @@
  * with. Options that conflict with them are rejected before anything changes.
  */
 import { existsSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { isRingraftError, pause, RingraftError } from '../../../base/index.js';
-import { counted, parseCount } from '../../../base/text/index.js';
+import { counted, parseCount, shellWord } from '../../../base/text/index.js';
 import { loadConfig } from '../../../protocol/config/index.js';
 import {
   type Backend,
@@ -14,15 +14,19 @@ import {
   type Connect,
   checkCounts,
   checkFile,
+  defaultConfigName,
   findNatsServer,
   installNatsServer,
   isClusterRunning,
+  isSecuredDirectory,
   type LocalProcess,
   type LocalState,
   prepareStateDirectory,
+  readAddress,
   readBootstrappedCluster,
   readState,
   type StartOptions,
+  saveAddress,
   serverText,
   startLocalCluster,
   startMissingNodes,
@@ -37,6 +41,7 @@ import type { Context } from '../frame/context.js';
 import { engineLine } from '../parts/engine-line.js';
 import { writeFirstConfig } from '../parts/first-config.js';
 import { localJetStreamSettings, securedJetStreamNote } from '../parts/jetstream-access.js';
+import { addressNotes, configuredPortOf, firstPortOf, preferredPorts } from '../parts/local-address.js';
 
 const longMs = 3_600_000;
 /** Progress is shown only after this delay, which a normal start does not reach. */
@@ -64,21 +69,32 @@ type Wanted = {
   readonly secureDirectory: string | undefined;
   readonly topology: (typeof topologies)[number] | undefined;
   readonly backend: Backend | undefined;
+  /** The port that a new cluster tries first, or 0. */
+  readonly firstPort: number;
+  /** The configuration file to use if it exists and no other is named. */
+  readonly usualConfig: string;
 };
 
-function wantedBy(context: Context, args: Arguments): Wanted {
+function wantedBy(context: Context, args: Arguments): Omit<Wanted, 'usualConfig'> {
   const secure = optionalText(args, 'secure');
   if (secure !== undefined && context.args.config !== undefined) {
-    throw new RingraftError('BAD_REQUEST', 'give --secure, whose directory has a configuration, or --config, not both');
+    throw new RingraftError(
+      'BAD_REQUEST',
+      '--secure cannot be combined with --config, because the directory has its own configuration',
+    );
   }
   const topology = args.topology as Wanted['topology'];
   const backend = args.backend as Backend | undefined;
   if (topology !== 'clustered' && backend === 'netns') {
-    throw new RingraftError('BAD_REQUEST', '--backend goes with --topology clustered');
+    throw new RingraftError('BAD_REQUEST', '--backend requires --topology clustered');
   }
-  if (topology === 'clustered' && secure !== undefined) throw clusteredIsOpen();
+  if (backend === 'netns' && secure !== undefined) throw netnsIsOpen();
+  const port = count(args, 'port', 0);
+  if (port !== undefined && port > 65_535)
+    throw new RingraftError('BAD_REQUEST', `--port must be at most 65535, not ${port}`);
   return {
-    port: count(args, 'port', 0),
+    port,
+    firstPort: firstPortOf(context),
     nodes: count(args, 'nodes', 1),
     shards: count(args, 'shards', 1),
     fresh: flag(args, 'fresh'),
@@ -89,19 +105,43 @@ function wantedBy(context: Context, args: Arguments): Wanted {
   };
 }
 
-const clusteredIsOpen = (): RingraftError =>
-  new RingraftError('BAD_REQUEST', '--topology clustered is for tests: it goes without --secure');
+/** The server's certificate does not cover the addresses of the namespaces. */
+const netnsIsOpen = (): RingraftError =>
+  new RingraftError('BAD_REQUEST', '--backend netns cannot run a secured cluster. Use --backend proxy');
+
+/**
+ * In a subdirectory, only a plain `kvctl up` starts the cluster of a parent. Options that describe a cluster create one
+ * in the working directory, so that `--fresh` never deletes the data of another.
+ */
+function contextFor(given: Context, wanted: Omit<Wanted, 'usualConfig'>, args: Arguments): Context {
+  const { stateDirectory, ownStateDirectory, io } = given;
+  if (stateDirectory === ownStateDirectory) return given;
+  const { port, nodes, shards, config, secureDirectory, topology, fresh } = wanted;
+  const options = [port, nodes, shards, config, secureDirectory, topology, given.args.cluster];
+  if (!fresh && !flag(args, 'foreground') && options.every((option) => option === undefined)) {
+    io.err.write(`using the local cluster in ${stateDirectory}. For a separate one here, run \`kvctl init\` first\n`);
+    return given;
+  }
+  const project = dirname(stateDirectory);
+  io.err.write(
+    `note: this starts a separate cluster. To apply these options to the one in ${project}, run the command there\n`,
+  );
+  return given.withoutSearch();
+}
 
 /** Throws CONFLICT if the requested options differ from those of the running cluster. */
 function checkRunning(state: LocalState, founded: BootstrappedCluster | undefined, wanted: Wanted): void {
   const refuse = (what: string): never => {
-    throw new RingraftError('CONFLICT', `a local cluster runs already, ${what}; \`kvctl down\` stops it`);
+    throw new RingraftError(
+      'CONFLICT',
+      `a local cluster is already running ${what}. Stop it first with \`kvctl down\``,
+    );
   };
   const { port, secureDirectory, topology, backend = 'proxy', fresh, config } = wanted;
   if (secureDirectory !== undefined && state.secureDirectory !== secureDirectory) {
-    refuse(state.secureDirectory === undefined ? 'unsecured' : `with ${state.secureDirectory}`);
+    refuse(state.secureDirectory === undefined ? 'without security' : `with the keys in ${state.secureDirectory}`);
   }
-  if (fresh) refuse('and --fresh would delete its data');
+  if (fresh) refuse('here, and --fresh would delete its data');
   if (port !== undefined && port !== 0 && state.brokers.every(({ url }) => Number(new URL(url).port) !== port)) {
     refuse(`at ${serverText(state)}`);
   }
@@ -147,7 +187,7 @@ async function startAgain(
   const found = startMissingNodes(stateDirectory, processes);
   if (found === undefined) return undefined;
   const { state, started } = found;
-  io.err.write(`a local cluster runs already, at ${serverText(state)}\n`);
+  io.err.write(`the local cluster "${state.cluster}" is already running at ${serverText(state)}\n`);
   if (started.length === 0) return state;
   io.err.write(`starting ${started.join(', ')} again ...\n`);
   await untilReadyWithProgress(context, state);
@@ -155,10 +195,10 @@ async function startAgain(
 }
 
 /** Returns the configuration path for a new cluster. Writes a default configuration if the user has none. */
-function defaultConfigPath(context: Context, args: Arguments): string {
-  const { configPath, stateDirectory, io } = context;
-  if (existsSync(configPath)) return configPath;
-  io.err.write(`a new cluster, its data in ${stateDirectory}\n`);
+function defaultConfigPath(context: Context, args: Arguments, usualConfig: string): string {
+  const { stateDirectory, io } = context;
+  if (existsSync(usualConfig)) return usualConfig;
+  io.err.write(`creating a new cluster, with its data in ${stateDirectory}\n`);
   return writeFirstConfig(context, args);
 }
 
@@ -169,11 +209,11 @@ function startOptions(
   founded: BootstrappedCluster | undefined,
   wanted: Wanted,
 ): StartOptions {
-  const { topology, backend = 'proxy', port = 0, nodes, shards, config } = wanted;
+  const { topology, backend = 'proxy', port = 0, nodes, shards, config, usualConfig } = wanted;
   const secureDirectory = wanted.secureDirectory ?? (config === undefined ? founded?.secureDirectory : undefined);
-  if (topology === 'clustered' && secureDirectory !== undefined) throw clusteredIsOpen();
+  if (backend === 'netns' && secureDirectory !== undefined) throw netnsIsOpen();
   const isSecured = secureDirectory !== undefined;
-  const source = config ?? founded?.source ?? (isSecured ? context.configPath : defaultConfigPath(context, args));
+  const source = config ?? founded?.source ?? (isSecured ? usualConfig : defaultConfigPath(context, args, usualConfig));
   const configPath = isSecured ? join(secureDirectory, fileNames.nodes) : source;
   if (founded !== undefined) {
     checkCounts(founded, wanted);
@@ -207,7 +247,32 @@ async function leaveOrStop(context: Context, isFounded: boolean): Promise<void> 
     await stopLocalCluster(stateDirectory, context);
     return;
   }
-  io.err.write(`${running.join(', ')} go on: \`kvctl status\` shows how far they are, \`kvctl down\` stops them\n`);
+  io.err.write(
+    `still running: ${running.join(', ')}. Check the cluster with \`kvctl status\`, or stop it with \`kvctl down\`\n`,
+  );
+}
+
+/** Returns a warning if the cluster will be less protected than the user may expect. */
+function securityWarning(options: StartOptions, founded: BootstrappedCluster | undefined): string | undefined {
+  const { secureDirectory, configPath, backend } = options;
+  if (secureDirectory !== undefined) {
+    return backend && 'the routes between the nats-servers need no login, so use --topology clustered only for tests';
+  }
+  const keys = isSecuredDirectory(dirname(configPath)) ? dirname(configPath) : founded?.secureDirectory;
+  return (
+    keys &&
+    `with --config, the cluster is not secured. To secure it, run \`kvctl down\` and \`kvctl up --secure ${shellWord(keys)}\``
+  );
+}
+
+/** Starts the processes at the cluster's last address if that is free, and saves the address. */
+async function startAtAddress(context: Context, options: StartOptions, { port, firstPort }: Wanted) {
+  const { stateDirectory, secureDirectory } = options;
+  const configuredPort = secureDirectory === undefined ? undefined : configuredPortOf(secureDirectory);
+  const choice = { port, firstPort, saved: readAddress(stateDirectory), configuredPort };
+  const state = await startLocalCluster({ ...options, preferred: preferredPorts(choice) }, process.env, context);
+  saveAddress(stateDirectory, state, configuredPort);
+  return { state, notes: addressNotes(choice, state) };
 }
 
 async function startFresh(
@@ -216,12 +281,15 @@ async function startFresh(
   founded: BootstrappedCluster | undefined,
   wanted: Wanted,
 ): Promise<LocalState> {
-  if (flag(args, 'installNats')) installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
+  if (flag(args, 'installNats')) await installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
   // Throws if nats-server is missing, before anything is started or written.
   findNatsServer(process.env);
   const options = startOptions(context, args, founded, wanted);
+  const warning = securityWarning(options, founded);
+  if (warning !== undefined) context.io.err.write(`warning: ${warning}\n`);
   try {
-    const state = await startLocalCluster(options, process.env, context);
+    const { state, notes } = await startAtAddress(context, options, wanted);
+    for (const note of notes) context.io.err.write(`note: ${note}\n`);
     const { brokers, nodes } = state;
     const servers = brokers.length === 1 ? 'nats-server' : `${brokers.length} nats-servers`;
     context.io.err.write(`starting ${servers} and ${counted(nodes.length, 'node')} ...\n`);
@@ -229,6 +297,7 @@ async function startFresh(
     const { secureDirectory, configPath } = state;
     if (secureDirectory !== undefined)
       context.io.err.write(securedJetStreamNote(loadConfig(configPath), secureDirectory));
+    context.io.err.write(`the cluster "${state.cluster}" is ready\n`);
     return state;
   } catch (error) {
     // After CONFLICT the running processes were not started by this command, so leave them alone.
@@ -249,7 +318,7 @@ function startAlone(context: Context, args: Arguments, wanted: Wanted): Promise<
   // This precedes the lock file, because only an empty directory is ignored as a whole.
   prepareStateDirectory(stateDirectory);
   return withStartLock(stateDirectory, onWait, async () => {
-    const founded = wanted.fresh ? undefined : readBootstrappedCluster(stateDirectory, context.configPath);
+    const founded = wanted.fresh ? undefined : readBootstrappedCluster(stateDirectory, wanted.usualConfig);
     return (await startAgain(context, founded, wanted)) ?? (await startFresh(context, args, founded, wanted));
   });
 }
@@ -259,7 +328,11 @@ export const up: Command = {
   describe: 'Start a local cluster: a nats-server and three nodes, or the nodes of the configuration',
   builder: (parser) =>
     parser
-      .option('port', { type: 'string', requiresArg: true, describe: 'Port of nats-server [default: any free port]' })
+      .option('port', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Port of nats-server; 0 picks a free one [default: the last one, at first 4222 if it is free]',
+      })
       .option('nodes', { type: 'string', requiresArg: true, describe: 'Number of nodes, overriding the configuration' })
       .option('shards', {
         type: 'string',
@@ -291,15 +364,17 @@ export const up: Command = {
       .example('$0 up --nodes 5 --shards 64 --fresh', 'start a larger, empty cluster')
       .example('$0 up --topology clustered --nodes 5', 'start a cluster for partition tests'),
   async run(given, args) {
-    const context = given.withoutSearch();
-    const { io, stateDirectory } = context;
-    const wanted = wantedBy(context, args);
-    const state = await startAlone(context, args, wanted);
+    const wanted = wantedBy(given, args);
+    const context = contextFor(given, wanted, args);
+    const { io, stateDirectory, ownStateDirectory, configPath } = context;
+    const usualConfig =
+      stateDirectory === ownStateDirectory ? configPath : join(dirname(stateDirectory), defaultConfigName);
+    const state = await startAlone(context, args, { ...wanted, usualConfig });
     await write(io.out, `${serverText(state)}\n`);
     // Print the hint only on a terminal. Scripts want just the address.
-    if (io.out.isTTY === true) io.err.write('`kvctl ui` shows it in a browser\n');
+    if (io.out.isTTY === true) io.err.write('`kvctl ui` starts the web console\n');
     if (!flag(args, 'foreground')) return exitCodes.ok;
-    io.err.write('running; Ctrl-C stops it all\n');
+    io.err.write('press Ctrl-C to stop the cluster\n');
     // The timer keeps the event loop alive; nothing else does.
     while (!io.signal.aborted) await context.pause(longMs);
     await stopLocalCluster(stateDirectory, context);

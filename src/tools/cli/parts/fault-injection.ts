@@ -17,11 +17,7 @@ const seenTimeoutMs = 5000;
 const longMs = 3_600_000;
 
 export const faultGroundOf = (context: Context): FaultTarget =>
-  localFaultTarget(
-    context.stateDirectory,
-    requireLocal(context, 'faults can only be injected into a local cluster, started with `kvctl up`'),
-    context,
-  );
+  localFaultTarget(context.stateDirectory, requireLocal(context, 'start one with `kvctl up`'), context);
 
 /** Resolves a node argument. `leader-of:7` means the current leader of shard 7. */
 export async function nodeMeant(context: Context, word: string): Promise<string> {

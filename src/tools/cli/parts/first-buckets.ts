@@ -21,11 +21,12 @@ function chosenKinds(args: Arguments, known: readonly string[], added: readonly 
   const chosen = new Map<string, RequestedBucketSettings>();
   for (const item of texts(args, 'bucketKind')) {
     const [name = '', kind] = item.split(/=(.*)/s);
-    if (kind === undefined) throw wrong(`${JSON.stringify(item)} is not BUCKET=KIND`);
+    if (kind === undefined) throw wrong(`expected BUCKET=KIND, not ${JSON.stringify(item)}`);
     const settings = kinds.get(kind);
     if (settings === undefined) throw wrong(unknownName('kind', kind, [...kinds.keys()]));
-    if (known.includes(name)) throw wrong(`the configuration has the bucket ${name} already; change it there`);
-    if (!added.includes(name)) throw wrong(`no --app names the bucket ${JSON.stringify(name)}`);
+    if (known.includes(name))
+      throw wrong(`the bucket ${name} is already in the configuration file. Set its kind there`);
+    if (!added.includes(name)) throw wrong(`the bucket ${JSON.stringify(name)} must also be granted with --app`);
     if (chosen.has(name)) throw wrong(`the bucket ${name} is named twice`);
     chosen.set(name, settings);
   }
@@ -53,4 +54,4 @@ export function firstBuckets(
 export const openBucketsWords = (args: Arguments, open: readonly string[]): string =>
   args.buckets === false
     ? `once the cluster runs, create these with \`kvctl bucket create\` or \`store.admin.createBucket\`: ${open.join(', ')}`
-    : `a new cluster starts with these as sharded buckets: ${open.join(', ')}. For ordered or leaderless ones give --bucket-kind, or --no-buckets to create them yourself`;
+    : `a new cluster starts with these as sharded buckets: ${open.join(', ')}. To choose another kind, use --bucket-kind, or use --no-buckets and create them yourself`;

@@ -1,5 +1,5 @@
 /** Builds the initial cluster configuration from the options of `kvctl init`. */
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { RingraftError, readTextFile } from '../../../base/index.js';
 import { parseCount, parseId, parseNodeId } from '../../../base/text/index.js';
 import { type JetStreamSubjects, loadConfig } from '../../../protocol/config/index.js';
@@ -27,7 +27,7 @@ type FirstConfig = JetStreamSubjects & {
 
 export function parseHost(text: string): string {
   if (hostRule.test(text)) return text;
-  throw new RingraftError('BAD_REQUEST', `--host: ${JSON.stringify(text)} is no name of a host and no address`);
+  throw new RingraftError('BAD_REQUEST', `--host must be a host name or an IP address, not ${JSON.stringify(text)}`);
 }
 
 /** Parses node names, or a count, which yields n1, n2 and so on. */
@@ -43,11 +43,10 @@ const membersOf = (ids: readonly string[]): Pick<FirstConfig, 'nodes' | 'replica
   replication: ids.length < 3 ? 1 : 3,
 });
 
-/** Returns the existing configuration that `--secure` should secure, or undefined if the cluster is new. */
-export function knownConfig({ configPath, args: { config } }: Context): FirstConfig | undefined {
-  if (config === undefined && !existsSync(configPath)) return undefined;
-  const { dataDirectory } = loadConfig(configPath);
-  const { $schema, nats, ...known } = JSON.parse(readTextFile(configPath)) as FirstConfig;
+/** Reads the existing configuration that `--secure` should secure. */
+export function knownConfig(path: string): FirstConfig {
+  const { dataDirectory } = loadConfig(path);
+  const { $schema, nats, ...known } = JSON.parse(readTextFile(path)) as FirstConfig;
   return { ...known, dataDirectory };
 }
 
@@ -86,7 +85,7 @@ export function writeFirstConfig(context: Context, args: Arguments): string {
 export const portOf = (args: Arguments): number => {
   const port = parseId(optionalText(args, 'port') ?? String(defaultPort), '--port', 1);
   if (port <= 65_535) return port;
-  throw new RingraftError('BAD_REQUEST', `--port is at most 65535, not ${port}`);
+  throw new RingraftError('BAD_REQUEST', `--port must be at most 65535, not ${port}`);
 };
 
 /** The leafnode port: 7422 for 4222, and as far from any other client port. */

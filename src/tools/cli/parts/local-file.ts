@@ -7,7 +7,7 @@ import { type Arguments, optionalText } from '../frame/command.js';
 export function refuseUrls(args: Arguments, names: readonly string[]): void {
   for (const path of names.map((name) => optionalText(args, name))) {
     if (path === undefined || !isUrlLike(path)) continue;
-    const advice = 'give a local file, or pipe the data to or from another program';
-    throw new RingraftError('BAD_REQUEST', `${path} is not supported: ${advice}`);
+    const advice = 'Use a local file, or pipe the data to or from another program';
+    throw new RingraftError('BAD_REQUEST', `URLs are not supported here: ${path}. ${advice}`);
   }
 }

@@ -48,8 +48,8 @@ export async function runMachineCommand(
     return await new Promise((resolve) => {
       child.on('error', (error) => resolve(`could not be started: ${messageOf(error)}`));
       child.on('exit', (code, killedBy) => {
-        if (isLate) resolve(`did not end within ${formatDuration(timeoutMs)}`);
-        else resolve(code === 0 ? undefined : `ended with ${killedBy ?? `exit code ${code}`}`);
+        if (isLate) resolve(`timed out after ${formatDuration(timeoutMs)}`);
+        else resolve(code === 0 ? undefined : `failed with ${killedBy ?? `exit code ${code}`}`);
       });
     });
   } finally {

@@ -3,9 +3,9 @@ import { parseDuration } from '../../../base/text/index.js';
 import { type Arguments, text } from '../frame/command.js';
 import type { Argv } from '../frame/yargs.js';
 
-export const withSigterm = 'stop its process with SIGTERM';
+export const withSigterm = "stop the node's process with SIGTERM";
 
-export const startElsewhere = 'start kvd on its machine';
+export const startElsewhere = "start kvd on the node's machine";
 
 export const timeoutOption = (parser: Argv, usual: string): Argv =>
   parser.option('wait-timeout', {

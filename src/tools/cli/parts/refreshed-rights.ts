@@ -20,7 +20,7 @@ const linesOf = (
   prefix: string,
 ): readonly string[] => [
   ...(removed.publish.length === 0 ? [] : [`  ${name} no longer has the wildcards: ${removed.publish.join(' ')}`]),
-  ...(publish.length === 0 ? [] : [`  ${name} may also publish: ${inWords(publish, prefix)}`]),
+  ...(publish.length === 0 ? [] : [`  ${name} may also publish to: ${inWords(publish, prefix)}`]),
   ...(subscribe.length === 0 ? [] : [`  ${name} may also subscribe to: ${subscribe.join(' ')}`]),
 ];
 
@@ -29,12 +29,12 @@ export async function reportRefreshed({ io, args }: Context, refreshed: Refreshe
   const { hint, next, notes } = reloadInstructions({ directory, state, needsRestart: false });
   const hasChanged = files.length > 0;
   for (const { name, problem } of users) {
-    if (problem !== undefined) io.err.write(`note: ${name} may lack rights: ${problem}\n`);
+    if (problem !== undefined) io.err.write(`note: ${name} may lack permissions: ${problem}\n`);
   }
   noteTransactionLimits(io, state);
   for (const subject of unsafeSubjects) {
     io.err.write(
-      `warning: ${fileNames.server} still has ${subject}, which allows writes to every bucket: replace it by hand\n`,
+      `warning: ${fileNames.server} still has ${subject}, which allows writes to every bucket. Edit the file, and replace that wildcard with the subjects that the login needs\n`,
     );
   }
   if (args.output === 'json') {
@@ -50,6 +50,6 @@ export async function reportRefreshed({ io, args }: Context, refreshed: Refreshe
         ...next.map((command) => `  ${command}`),
         ...notes,
       ]
-    : [`nothing to change in ${path}: it has all the rights that this version gives`];
+    : [`nothing to change in ${path}: its permissions are up to date`];
   await write(io.out, `${lines.join('\n')}\n`);
 }

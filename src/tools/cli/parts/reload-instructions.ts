@@ -15,21 +15,27 @@ export type ReloadInstructions = {
 };
 
 const isTaken =
-  'its log says whether it took it: "Reloaded server configuration", or "Failed to reload", and then nothing of it is in force';
+  'then check its log for "Reloaded server configuration". After "Failed to reload", none of the changes is in effect';
 
 const ofLocalCluster =
-  'a server that `kvctl up` started is for this machine alone, whatever the address: it takes the rest by a reload, except a new leafnode port';
+  'a server that `kvctl up` started always listens on 127.0.0.1, so a reload is enough for it, unless a leafnode port was added';
 
 type Changed = Pick<Secured, 'directory' | 'state' | 'needsRestart'>;
 
 export function reloadInstructions({ directory, state, needsRestart }: Changed): ReloadInstructions {
   const restart = ['nats-server --signal quit', `nats-server -c ${shellWord(join(directory, fileNames.server))}`];
   if (needsRestart) {
-    const reason = 'nats-server takes another address only by a restart, and refuses every reload until then';
-    return { hint: `next, restart the server: ${reason}:`, next: restart, notes: [ofLocalCluster] };
+    const reason = 'its address has changed, and it rejects every reload until it is restarted';
+    return { hint: `next, restart nats-server, because ${reason}:`, next: restart, notes: [ofLocalCluster] };
   }
-  const reload = { hint: 'next, so that a server that runs knows of it:', next: ['nats-server --signal reload'] };
+  const reload = { hint: 'next, if nats-server is running, reload it:', next: ['nats-server --signal reload'] };
   if (state.addressChangedMs === undefined) return { ...reload, notes: [isTaken] };
-  const since = `a server that was started before ${formatTime(state.addressChangedMs)}, when its address was changed`;
-  return { ...reload, notes: [isTaken, `${since}, takes this only by a restart: \`${restart.join(' && ')}\``] };
+  const since = `the server's address was changed at ${formatTime(state.addressChangedMs)}`;
+  return {
+    ...reload,
+    notes: [
+      isTaken,
+      `${since}. If it has been running since before then, restart it instead: \`${restart.join(' && ')}\``,
+    ],
+  };
 }

@@ -21,11 +21,11 @@ export function stepText(step: RestartStep): string {
     case 'unanswered':
       return step.why;
     case 'stopping':
-      return 'stops';
+      return 'stopping';
     case 'starting':
-      return 'starts';
+      return 'starting';
     case 'leftStopping':
-      return `is stopping still: \`kvctl node start ${step.node}\` starts it again`;
+      return `still stopping. Start it again with \`kvctl node start ${step.node}\``;
     default:
       return assertNever(step);
   }

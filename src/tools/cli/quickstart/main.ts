@@ -9,6 +9,7 @@ import { type ConnectRequest, connect, readChanges } from '../../../client/conne
 import { isRunning, type LocalState, readState, serversOf, stopLocalCluster } from '../../local-cluster/index.js';
 import { openConsole } from '../parts/web-console.js';
 import { loadCities } from './cities.js';
+import { Heartbeat } from './heartbeat.js';
 import { endPartitionCluster } from './partition.js';
 import { runTour, type Tour } from './tour.js';
 
@@ -48,8 +49,10 @@ async function stopEarlier(): Promise<void> {
   await endPartitionCluster(stateDirectory);
   const running = readState(stateDirectory);
   if (running === undefined || ![...running.brokers, ...running.nodes].some(isRunning)) return;
-  process.stdout.write('A cluster of an earlier run is still there: stopping it.\n');
-  await stopLocalCluster(stateDirectory);
+  process.stdout.write('Stopping the cluster of an earlier run ...\n');
+  const heartbeat = new Heartbeat(systemClock, (line) => process.stderr.write(line));
+  heartbeat.setActivity('stopping it');
+  await stopLocalCluster(stateDirectory).finally(() => heartbeat.stop());
 }
 
 async function main(): Promise<number> {

@@ -45,5 +45,5 @@ export function makeOrders(count: number): DataSet {
   const records = Array.from({ length: count }, (_, at) =>
     anOrder(random, at + 1, firstDayMs + Math.floor((at * yearMs) / count)),
   );
-  return { bucket: 'orders', what: 'orders', title: "a year's orders of some shops", records, samples: [] };
+  return { bucket: 'orders', what: 'orders', title: 'a year of sample orders', records, samples: [] };
 }

@@ -65,7 +65,7 @@ export async function showPartition(cut: Cut): Promise<string[][]> {
     };
     const connected = Promise.all([beside(sides[0]), beside(sides[1])]);
     await Promise.race([connected.then(([here, there]) => play(cut, state, here, there)), interrupted]);
-    return [['carts written on both sides of a cut, and kept', '2 of 2']];
+    return [['carts written on both sides of a partition, and kept', '2 of 2']];
   } finally {
     await Promise.all(clients.map((client) => client.close().catch(() => {})));
     await endPartitionCluster(stateDirectory);
@@ -83,11 +83,11 @@ async function begin(cut: Cut): Promise<LocalState | undefined> {
     const state = await startLocalCluster({ ...options, backend: 'proxy' }, io.env);
     await Promise.race([untilReady(directory, state, connect), interrupted]);
     const took = formatAge(performance.now() - startedMs);
-    say(`  a second cluster, with a nats-server beside each node: n1, n2, n3 (${took})`);
+    say(`  a second cluster, with one nats-server for each node: n1, n2, n3 (${took})`);
     return state;
   } catch (error) {
     if (io.signal.aborted || !isRingraftError(error, 'UNREACHABLE')) throw error;
-    say(`  left out: this machine cannot have a second cluster now. ${error.message}`);
+    say(`  skipped, because a second cluster could not be started: ${error.message}`);
     return undefined;
   }
 }
@@ -102,7 +102,7 @@ async function play(
   const order = { op: 'createBucket', name: bucket, mode: 'leaderless', merge: 'siblings' } as const;
   const { epoch } = await runBucketCommand(here, order, timeoutMs);
   await untilAllKnow(here, state, epoch);
-  say(`  bucket ${bucket} is leaderless: it takes reads and writes whatever is cut`);
+  say(`  bucket ${bucket} is leaderless: it accepts reads and writes during a partition`);
   const first = 'tea';
   await here.put(bucket, key, first);
   await untilBothHold(clients, [first]);
@@ -114,7 +114,7 @@ async function play(
     { kind: 'split', groups: [['n1'], ['n2', 'n3']] },
     { seenTimeoutMs: timeoutMs, mustShow: true, signal: io.signal },
   );
-  say('  cut in two, n1 | n2, n3: no message passes any more');
+  say('  partitioned into n1 | n2, n3: no messages pass between the sides');
   const carts = ['tea, honey', 'tea, two cups'];
   for (const [at, client] of clients.entries()) {
     const cart = carts[at] as string;
@@ -123,19 +123,19 @@ async function play(
     const took = formatAge(performance.now() - startedMs);
     const seen = valuesIn(await client.get(bucket, key));
     check(isSame(seen, [cart]), `at ${sides[at]} ${key} holds ${seen.join(' and ')}, not ${cart}`);
-    say(`    at ${sides[at]}: "${cart}" is written (copies: ${copies}, ${took}), and read there`);
+    say(`    at ${sides[at]}: "${cart}" is written (replicas: ${copies}, ${took}), and read there`);
   }
 
   await removeFault(ground, split);
   const healedMs = performance.now();
   await untilBothHold(clients, carts);
-  say(`  healed: ${formatAge(performance.now() - healedMs)} later both sides have both, side by side`);
+  say(`  healed: ${formatAge(performance.now() - healedMs)} later both sides have both values, as siblings`);
   const both = await there.get(bucket, key);
   for (const cart of valuesIn(both)) say(`    "${cart}"`);
   const settled = 'tea, honey, two cups';
   await there.put(bucket, key, settled, havingSeen(both));
   await untilBothHold(clients, [settled]);
-  say(`  settled by one write that had seen both: everybody reads "${settled}" now`);
+  say(`  resolved by a write that had seen both: all clients read "${settled}" now`);
 }
 
 const valuesIn = (found: GetResult | undefined): readonly string[] =>
@@ -159,7 +159,7 @@ async function untilAllKnow(client: RingraftClient, { nodes }: LocalState, epoch
     return answers.every((answer) => answer.status === 'fulfilled' && answer.value >= epoch);
   };
   for (const deadlineMs = performance.now() + timeoutMs; !(await look()); await pause(systemClock, pollMs)) {
-    if (performance.now() > deadlineMs) throw new CheckFailed(`not every node has heard of bucket ${bucket}`);
+    if (performance.now() > deadlineMs) throw new CheckFailed(`not every node knows the bucket ${bucket}`);
   }
 }
 
@@ -170,7 +170,7 @@ async function untilBothHold(clients: readonly RingraftClient[], wanted: readonl
     if (held.every((values) => isSame(values, wanted))) return;
     if (performance.now() > deadlineMs) {
       const told = held.map((values, at) => `at ${sides[at]} ${key} holds "${values.join('" and "')}"`);
-      throw new CheckFailed(`${told.join(', ')}; wanted everywhere: "${wanted.join('" and "')}"`);
+      throw new CheckFailed(`${told.join(', ')}; expected on both sides: "${wanted.join('" and "')}"`);
     }
     await pause(systemClock, pollMs);
   }

@@ -46,7 +46,7 @@ export async function load({ client, io }: Stage, { bucket, what, records }: Dat
   progress.stop();
   if (failure !== undefined) throw failure;
   stopIfAsked(io);
-  check(count === records.length, `${count} of ${records.length} records were stored`);
+  check(count === records.length, `only ${count} of ${records.length} records were stored`);
   return { count, seconds: (performance.now() - started) / 1000 };
 }
 
@@ -96,7 +96,7 @@ export async function compareAndSwap({ client }: Stage, bucket: string, record: 
   if (before === undefined) throw new CheckFailed(`${record.key} is missing`);
   const changed = JSON.stringify({ ...JSON.parse(record.value), changed: true });
   const { revision } = await client.put(bucket, record.key, changed, { ifRevision: before.revision });
-  check(revision > before.revision, 'the revision grows with a write');
+  check(revision > before.revision, 'a write did not increase the revision');
   let refusedAt: number | undefined;
   try {
     await client.put(bucket, record.key, 'too late', { ifRevision: before.revision });
@@ -106,7 +106,7 @@ export async function compareAndSwap({ client }: Stage, bucket: string, record: 
   }
   if (refusedAt === undefined) throw new CheckFailed('a compare-and-swap on an old revision was not refused');
   const now = await client.get(bucket, record.key);
-  check(now?.value.toString() === changed, 'the refused compare-and-swap changed nothing');
+  check(now?.value.toString() === changed, 'a refused compare-and-swap changed the value');
   await client.put(bucket, record.key, record.value, { ifRevision: revision });
   return { revision, refusedAt };
 }
@@ -146,14 +146,14 @@ export async function killLeader({ client, io, stateDirectory }: Stage, at: numb
   })();
   await new Promise((resolve) => setTimeout(resolve, 500));
   longest = 0;
-  check(systemProcesses.signal(victim, 'SIGKILL'), `node ${killed} runs`);
+  check(systemProcesses.signal(victim, 'SIGKILL'), `node ${killed} was not running`);
   const successor = await newLeader(client, at, killed);
   const before = writes;
   while (writes < before + 20 && !io.signal.aborted) await new Promise((resolve) => setTimeout(resolve, 10));
   running = false;
   await writer;
   const stored = await client.get('default', key);
-  check(stored?.value.toString() === String(writes - 1), 'the last acknowledged write is what is read');
+  check(stored?.value.toString() === String(writes - 1), 'a read did not return the last acknowledged write');
   startNode(stateDirectory, killed);
   return { shard: shard.id, killed, successor, awayMs: longest, writes };
 }
@@ -194,7 +194,7 @@ async function keyInShard(start: number, end: number): Promise<string> {
     const position = ringHash(Buffer.from(key));
     if (position >= start && position < end) return key;
   }
-  throw new CheckFailed('no key lies on the arc');
+  throw new CheckFailed("found no key in the shard's range");
 }
 
 /** Waits until the restarted node responds and has caught up with its leaders. Returns the seconds waited. */

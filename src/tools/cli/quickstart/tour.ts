@@ -3,7 +3,7 @@
  * a compare-and-swap, kills a leader, spreads the leaders, and reads every record back.
  */
 
-import { isRingraftError, messageOf } from '../../../base/index.js';
+import { isRingraftError, messageOf, systemClock } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { leadingNodeOf } from '../../../protocol/wire/index.js';
@@ -18,6 +18,7 @@ import {
 } from '../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, type Io, table } from '../../terminal/index.js';
 import type { DataSet } from './data-set.js';
+import { Heartbeat } from './heartbeat.js';
 import { showPartition } from './partition.js';
 import {
   CheckFailed,
@@ -55,14 +56,25 @@ export type Tour = {
   readonly isThrownAway?: boolean;
 };
 
-type Printer = { readonly colors: Colors; say(text: string): void; heading(text: string): void };
+type Printer = {
+  readonly colors: Colors;
+  say(text: string): void;
+  heading(text: string): void;
+  /** Sets what is reported while nothing else is printed. */
+  doing(activity: string | undefined): void;
+  /** Ends these reports for good. A step that was interrupted may still call `doing`. */
+  end(): void;
+};
 
-function printerOf({ out, env }: Io): Printer {
+function printerOf({ out, err, env }: Io): Printer {
   const colors = colorsFor(out, env);
+  const heartbeat = new Heartbeat(systemClock, (line) => err.write(line));
   const say = (text: string): void => {
     out.write(`${text}\n`);
+    heartbeat.recordOutput();
   };
-  return { colors, say, heading: (text) => say(`\n${colors.bold(text)}`) };
+  const doing: Printer['doing'] = (activity) => heartbeat.setActivity(activity);
+  return { colors, say, heading: (text) => say(`\n${colors.bold(text)}`), doing, end: () => heartbeat.stop() };
 }
 
 async function begin({ io, configPath, stateDirectory, connect }: Tour, { say }: Printer): Promise<LocalState> {
@@ -86,11 +98,13 @@ async function showSome({ client }: Stage, { bucket, records, samples }: DataSet
   }
 }
 
-async function showFailover(stage: Stage, { say }: Printer): Promise<string> {
+async function showFailover(stage: Stage, { say, doing }: Printer): Promise<string> {
+  doing('waiting for a new leader');
   const { shard, killed, successor, awayMs, writes } = await killLeader(stage, 0);
   const away = `${Math.round(awayMs)} ms`;
   say(`  shard ${shard}: ${killed} killed, ${successor} leads now`);
-  say(`  writes were away for ${away}; none failed, none was lost (${formatCount(writes)} written)`);
+  say(`  writes paused for ${away}; none failed, none was lost (${formatCount(writes)} written)`);
+  doing(`waiting for ${killed} to restart and catch up`);
   const caughtUp = await untilCaughtUp(stage, killed);
   say(`  ${killed} is back and has caught up (${caughtUp.toFixed(1)} s)`);
   return away;
@@ -98,33 +112,41 @@ async function showFailover(stage: Stage, { say }: Printer): Promise<string> {
 
 /** Runs and checks the steps on the main cluster. Returns the rows for the summary. */
 async function show(stage: Stage, data: DataSet, printer: Printer): Promise<string[][]> {
-  const { say, heading } = printer;
+  const { say, heading, doing } = printer;
+  // A terminal shows a progress bar, which other lines would break up.
+  const hasBar = stage.io.err.isTTY === true;
   const { bucket, what, title, records } = data;
   const { map } = await stage.client.map();
   heading(`2. Load ${title}`);
+  doing(hasBar ? undefined : `loading ${what}`);
   const loaded = await load(stage, data);
   const loadRate = `${formatCount(loaded.count / loaded.seconds)}/s`;
   const loadedIn = `${formatCount(loaded.count)} ${what} in ${loaded.seconds.toFixed(1)} s`;
-  say(`  ${loadedIn} (${loadRate}), each on disk on a majority`);
+  say(`  ${loadedIn} (${loadRate}), each synced to disk on a majority of replicas`);
 
   heading('3. Read some back');
+  doing('reading');
   await showSome(stage, data, printer);
 
   heading('4. Compare and swap');
+  doing('writing');
   const record = records[0];
   if (record === undefined) throw new CheckFailed('the data set is empty');
   const cas = await compareAndSwap(stage, bucket, record);
   say(`  ${record.key}: swapped, now revision ${cas.revision}`);
-  say(`  the same again on the old revision: CONFLICT, it has revision ${cas.refusedAt} (nothing changed)`);
+  say(`  a second swap with the old revision fails with CONFLICT, because the key has revision ${cas.refusedAt}`);
 
   heading('5. Kill a leader with SIGKILL while writing');
   const away = await showFailover(stage, printer);
 
   heading('6. Read every record back');
+  doing('moving leaders');
   const packedBy = leadingNodeOf(map) === undefined ? undefined : map.settings.leaders;
   if (packedBy !== undefined)
     say(`  one node led every shard; with leaders=spread, ${(await moveLeaders(stage, 'spread')).join(', ')} lead`);
+  doing(hasBar ? undefined : `checking ${what}`);
   const verified = await verify(stage, data);
+  doing('moving leaders');
   const readRate = `${formatCount(verified.count / verified.seconds)}/s`;
   say(`  ${formatCount(verified.count)} of ${formatCount(records.length)} records correct (${readRate}, linearizable)`);
   if (packedBy !== undefined)
@@ -132,9 +154,9 @@ async function show(stage: Stage, data: DataSet, printer: Printer): Promise<stri
   return [
     ['nodes, shards, replicas', `${map.nodes.length}, ${map.shards.length}, ${map.shards[0]?.replicas.length ?? 0}`],
     ['records stored', `${formatCount(loaded.count)} (${loadRate})`],
-    ['records read back correct', `${formatCount(verified.count)} (${readRate})`],
-    ['compare-and-swap', '1 done, 1 refused'],
-    ['writes away after SIGKILL of a leader', away],
+    ['records read back correctly', `${formatCount(verified.count)} (${readRate})`],
+    ['compare-and-swap', '1 applied, 1 refused'],
+    ['pause of writes after SIGKILL of a leader', away],
     ['acknowledged writes lost', '0'],
   ];
 }
@@ -149,7 +171,7 @@ function reportFailure(error: unknown, { err }: Io): void {
 export async function runTour(tour: Tour): Promise<number> {
   const { io, connect, stateDirectory, afterwards, next, hasCut = false, isThrownAway = false } = tour;
   const printer = printerOf(io);
-  const { say, heading, colors } = printer;
+  const { say, heading, doing, colors } = printer;
   const aborted = new Promise<never>((_, reject) => {
     const end = (): void => reject(new Error('interrupted'));
     if (io.signal.aborted) end();
@@ -162,24 +184,27 @@ export async function runTour(tour: Tour): Promise<number> {
   try {
     say(colors.bold('Ringraft: a strongly consistent, sharded key-value store over NATS'));
     heading('1. Start a cluster on this machine');
+    doing('starting the cluster');
     const state = await Promise.race([begin(tour, printer), aborted]);
     client = await connect(state, 10_000);
     const shown = await Promise.race([show({ client, io, stateDirectory }, tour.data(), printer), aborted]);
-    if (hasCut) heading('7. Cut a cluster in two, and write on both sides');
+    if (hasCut) heading('7. Partition a cluster, and write on both sides');
+    doing('running the partition test');
     // `showPartition` is not raced against the interrupt, because it must stop its own cluster before it rejects.
     const cut = hasCut ? await showPartition({ ...tour, say, interrupted: aborted }) : [];
+    doing(undefined);
     heading('Summary');
     io.out.write(table([{ name: 'WHAT' }, { name: 'FIGURE', right: true }], [...shown, ...cut], colors));
     if (afterwards === 'end') return exitCodes.ok;
     heading(
-      `The cluster runs on. ${afterwards === 'wait' ? 'In another terminal, in this directory:' : 'Go on with:'}`,
+      `The cluster keeps running. ${afterwards === 'wait' ? 'In another terminal, in this directory:' : 'Try these commands:'}`,
     );
     say(next.map((line) => `  ${line}`).join('\n'));
     isLeft = afterwards === 'stay';
     if (isLeft) return exitCodes.ok;
     webConsole = await tour.openConsole?.(client, state);
     if (webConsole !== undefined) say(`\nThe web console: ${webConsole.url}`);
-    say('\nCtrl-C stops it all.');
+    say('\nPress Ctrl-C to stop the cluster.');
     await aborted;
     return exitCodes.ok;
   } catch (error) {
@@ -190,8 +215,13 @@ export async function runTour(tour: Tour): Promise<number> {
     reportFailure(error, io);
     return exitCodes.error;
   } finally {
-    await webConsole?.close().catch(() => {});
-    await client?.close().catch(() => {});
-    if (!isLeft) await (isThrownAway ? killLocalCluster : stopLocalCluster)(stateDirectory);
+    doing('stopping the cluster');
+    try {
+      await webConsole?.close().catch(() => {});
+      await client?.close().catch(() => {});
+      if (!isLeft) await (isThrownAway ? killLocalCluster : stopLocalCluster)(stateDirectory);
+    } finally {
+      printer.end();
+    }
   }
 }

@@ -270,7 +270,7 @@ test('a URL is not treated as a local path by backups, imports and exports', asy
   ]) {
     const { code, stderr } = await kvctl(args);
     t.is(code, 2);
-    t.regex(stderr, /is not supported: give a local file/);
+    t.regex(stderr, /URLs are not supported here: .*\. Use a local file/);
   }
 });
 

@@ -66,6 +66,6 @@ test('a command receives names as variables, and its failure or timeout is repor
       signal: new AbortController().signal,
     });
   t.is(await run(`test "$KV_NODE" = 'a; exit 9'`), undefined);
-  t.is(await run('exit 3'), 'ended with exit code 3');
-  t.is(await run('sleep 600', 20), 'did not end within 20ms');
+  t.is(await run('exit 3'), 'failed with exit code 3');
+  t.is(await run('sleep 600', 20), 'timed out after 20ms');
 });

@@ -53,7 +53,7 @@ test('init writes ping settings and max_payload for nats-server, and keeps an ex
   t.regex(readFileSync(server, 'utf8'), pings);
   writeFileSync(server, 'port: 1\n');
   const { code, err } = await kvctl(['init', '-c', config, '--force']);
-  t.deepEqual([code, err.split('\n')[0]], [0, `kept ${server} as it is`]);
+  t.deepEqual([code, err.split('\n')[0]], [0, `${server} already exists, and was not changed`]);
   t.is(readFileSync(server, 'utf8'), 'port: 1\n');
 });
 
@@ -62,7 +62,10 @@ test('init says if JetStream KV clients are not served, and what serves them', a
   const plain = async (...argv: string[]) => (await kvctl(['init', '-c', join(root, 'plain.json'), ...argv])).err;
   t.regex(await plain(), /nodes that you start yourself do not.*--force and --jetstream-default/);
   const again = await plain('--force', '--jetstream-default');
-  t.regex(again, /^kept .*\nnote: .* only if it has these settings:\nleafnodes \{\n {2}port: 7422\n/);
+  t.regex(
+    again,
+    /^.* already exists, and was not changed\nnote: .* only if it has these settings:\nleafnodes \{\n {2}port: 7422\n/,
+  );
   t.notRegex(again, /do not/);
   t.regex((await run()).err, /JetStream KV clients are not served.*"jetstreamDefault": true.*--refresh/);
   t.notRegex((await run('--force', '--jetstream-domain', 'store')).err, /not served/);
@@ -139,10 +142,10 @@ test('the kind of a bucket is chosen with --bucket-kind, or left open with --no-
   const app = ['--app', 'shop:orders,likes,carts'];
   const kinds = (): unknown => JSON.parse(read('cluster.config.json')).buckets.slice(1);
   for (const [kind, message] of [
-    ['orders', /is not BUCKET=KIND/],
+    ['orders', /expected BUCKET=KIND, not \\"orders\\"/],
     ['orders=leaderless', /unknown kind.*siblings/],
-    ['order=ordered', /no --app names the bucket/],
-    ['default=ordered', /has the bucket default already/],
+    ['order=ordered', /\\"order\\" must also be granted with --app/],
+    ['default=ordered', /the bucket default is already in the configuration file/],
     ['orders=ordered,orders=set', /named twice/],
   ] as const) {
     const { code, err } = await run(...app, '--bucket-kind', kind);
@@ -216,7 +219,10 @@ test('a non-empty directory is left alone without --force, and with it every key
   const authority = read('ca.pem');
   const { code, err } = await run('--app', 'web:orders');
   t.is(code, 4);
-  t.regex(err, /is secured already; --add-app, .*--renew-certificate \(with --host: other names\).* --force/);
+  t.regex(
+    err,
+    /is already secured\. Change it with --add-app, .*--renew-certificate, or replace all keys with --force/,
+  );
   t.is(read('ca.pem'), authority);
   const after = usersIn(await init('--app', 'web:orders', '--force'));
   t.not(read('ca.pem'), authority);
@@ -281,13 +287,13 @@ test('a change that needs a restart of nats-server says so, and later changes re
   const moved = await change('--renew-certificate', '--host', 'kv.example.org');
   t.regex(
     moved,
-    /restart the server: .* refuses every reload until then:\n {2}nats-server --signal quit\n {2}nats-server -c /,
+    /restart nats-server, because .* rejects every reload until it is restarted:\n {2}nats-server --signal quit\n {2}nats-server -c /,
   );
   t.notRegex(moved, /--signal reload/);
-  t.regex(await change('--remove-app', 'web'), /--signal reload\n.*\n.*started before 20.*only by a restart/);
+  t.regex(await change('--remove-app', 'web'), /--signal reload\n.*\n.*was changed at 20.*restart it instead/);
   t.notRegex(
     await change('--renew-certificate', '--host', 'other.example.org'),
-    /restart the server/,
+    /restart nats-server/,
     'the same address',
   );
 });

@@ -45,13 +45,13 @@ test('node stop waits for the exit, and node start restarts the node with the sa
   t.is(stopped.out.toString(), 'n2 has stopped\n');
   t.deepEqual(local.signals, ['SIGTERM n2']);
   t.false(local.runs('n2'));
-  t.is((await local.run(['node', 'stop', 'n2'])).out.toString(), 'n2 did not run\n');
+  t.is((await local.run(['node', 'stop', 'n2'])).out.toString(), 'n2 was not running\n');
   const started = await local.run(['node', 'start', 'n2', '-o', 'json']);
   t.is(started.code, 0, started.err);
   const { pid } = local.recorded.nodes.find(({ id }) => id === 'n2') ?? {};
   t.deepEqual(JSON.parse(started.out.toString()), { node: 'n2', pid, wasRunning: false });
   t.deepEqual(local.started, [flagsOf('n2')]);
-  t.regex((await local.run(['node', 'start', 'n2'])).out.toString(), /n2 runs already/);
+  t.regex((await local.run(['node', 'start', 'n2'])).out.toString(), /n2 is already running/);
   t.is(local.started.length, 1);
 });
 
@@ -68,7 +68,7 @@ test('a node that does not exit in time gives a timeout that suggests --kill', a
   local.looksToStop = Number.POSITIVE_INFINITY;
   const { code, err } = await local.run(['node', 'stop', 'n2', '--wait-timeout', '2s']);
   t.is(code, 6);
-  t.regex(err, /n2 \(process \d+\) has not ended; `kvctl node stop n2 --kill`/);
+  t.regex(err, /n2 \(process \d+\) has not stopped yet\. To kill it, run `kvctl node stop n2 --kill`/);
 });
 
 test('a node that dies at startup is reported with the tail of its log', async (t) => {
@@ -85,7 +85,7 @@ test('an unknown node is reported with the existing ones, and nothing is touched
   for (const command of ['start', 'stop', 'restart']) {
     const { code, err } = await local.run(['node', command, 'n9']);
     t.is(code, 2);
-    t.regex(err, /there is no node n9 here; there are n1, n2, n3/);
+    t.regex(err, /the local cluster has no node n9 \(its nodes are n1, n2, n3\)/);
   }
   const rolling = await local.run(['cluster', 'rolling-restart', '--node', 'n1', '--node', 'n9']);
   t.is(rolling.code, 2);
@@ -97,11 +97,11 @@ test('a cluster that is not local is refused, with what to do instead', async (t
   const elsewhere = ['--cluster', 'test', '--server', 'nats://a:1', '--state-dir', '/nonexistent'];
   const local = aLocal(t);
   for (const [argv, said] of [
-    [['cluster', 'rolling-restart'], /SIGTERM, start it again, .* wait with `kvctl node ready --wait`/],
+    [['cluster', 'rolling-restart'], /SIGTERM, start it again, and run `kvctl node ready NODE --wait`/],
     [['node', 'restart', 'n2'], /SIGTERM and start it again/],
     [['node', 'stop', 'n2'], /SIGTERM/],
-    [['node', 'start', 'n2'], /start kvd on its machine/],
-    [['node', 'add', 'n4'], /start kvd on its machine with --join/],
+    [['node', 'start', 'n2'], /start kvd on the node's machine/],
+    [['node', 'add', 'n4'], /start kvd on the node's machine with --join/],
   ] as const) {
     const client = new FakeClient();
     const { code, err } = await kvctl([...argv, ...elsewhere], { client });
@@ -124,7 +124,7 @@ test('node add starts a node that joins, and records it', async (t) => {
   t.is(code, 0, err);
   t.regex(
     out.toString(),
-    /^n4 is in the cluster \(zone z4, weight 1, epoch 42\); replicas move to it by themselves\n$/,
+    /^n4 is in the cluster \(zone z4, weight 1, epoch 42\); replicas move to it automatically\n$/,
   );
   t.deepEqual(local.started, [joinFlags('n4', 'z4', '2')]);
   t.deepEqual(readMembership(local.directory), { added: [{ id: 'n4', zone: 'z4', weight: 2 }], removed: [] });
@@ -134,7 +134,7 @@ test('node add starts a node that joins, and records it', async (t) => {
   );
   const again = await local.run(['node', 'add', 'n4']);
   t.is(again.code, 4);
-  t.regex(again.err, /n4 is in the cluster already; `kvctl node start n4`/);
+  t.regex(again.err, /n4 is already in the cluster\. If it is stopped, run `kvctl node start n4`/);
   await local.run(['node', 'stop', 'n4']);
   t.is((await local.run(['node', 'start', 'n4'])).code, 0);
   t.deepEqual(local.started[1], local.started[0], 'with the flags it had');
@@ -215,7 +215,7 @@ test('up restarts the dead nodes of a running cluster, including added nodes who
   const { code, out, err } = await local.run(['up']);
   t.is(code, 0, err);
   t.is(out.toString(), 'nats://127.0.0.1:4999\n');
-  t.regex(err, /runs already, at nats:\/\/127\.0\.0\.1:4999\nstarting n2, n4 again/);
+  t.regex(err, /"test" is already running at nats:\/\/127\.0\.0\.1:4999\nstarting n2, n4 again/);
   t.deepEqual(local.started, [flagsOf('n2'), joinFlags('n4', 'z4', '1')]);
   t.deepEqual(
     local.recorded.nodes.map(({ id }) => id),
@@ -256,8 +256,8 @@ test('node restart stops, starts and waits until the new process follows', async
   const before = local.recorded.nodes.find(({ id }) => id === 'n2')?.pid;
   const { code, out, err } = await local.run(['node', 'restart', 'n2']);
   t.is(code, 0, err);
-  t.regex(out.toString(), /^n2 is back, after \d+\.\d s\n$/);
-  t.deepEqual(err.trimEnd().split('\n'), ['restarting n2  stops', 'restarting n2  starts']);
+  t.regex(out.toString(), /^n2 is back after \d+\.\d s\n$/);
+  t.deepEqual(err.trimEnd().split('\n'), ['restarting n2  stopping', 'restarting n2  starting']);
   t.deepEqual(local.signals, ['SIGTERM n2']);
   t.not(local.recorded.nodes.find(({ id }) => id === 'n2')?.pid, before);
 });
@@ -273,7 +273,7 @@ test('a response from the previous process does not count', async (t) => {
     local.pidTold = (id, pid) => (id === 'n2' ? before : pid);
     const { code, err } = await local.run([...argv, '--wait-timeout', '2s']);
     t.is(code, 6);
-    t.regex(err, argv[1] === 'start' ? /not answer/ : /not respond/);
+    t.regex(err, /does not respond/);
   }
 });
 
@@ -303,7 +303,7 @@ test('rolling-restart restarts one node at a time, each after the previous one i
   t.deepEqual(running, ['n2 n3', 'n1 n3', 'n1 n2'], 'two run while one is away');
   t.regex(
     err,
-    /^restarting {4}0 % {2}0 of 3 nodes {2}n1: stops\n.*restarting {2}100 % {2}3 of 3 nodes {2}n3: is back\n$/s,
+    /^restarting {4}0 % {2}0 of 3 nodes {2}n1: stopping\n.*restarting {2}100 % {2}3 of 3 nodes {2}n3: is back\n$/s,
   );
 });
 
@@ -365,7 +365,7 @@ test('rolling-restart waits while a replica lags, and stops no node if it does n
   t.is(waited.code, 0, waited.err);
   t.regex(
     waited.err,
-    /n2: without it shard 7 would have no majority \(n3: it is 4,990 entries behind the log of shard 7\)\n.*n2: stops/s,
+    /n2: without it shard 7 would have no majority \(n3: it is 4,990 entries behind the log of shard 7\)\n.*n2: stopping/s,
   );
   local.signals.length = 0;
   local.shardOf = (id) => (id === 'n3' ? {} : behind);
@@ -390,7 +390,10 @@ test('rolling-restart aborts when a node does not come back, and names it', asyn
   other.shardOf = (id) => (id === 'n2' && other.signals.length > 0 ? { role: 'learner' } : {});
   const late = await other.run(['cluster', 'rolling-restart', '--node', 'n2', '--wait-timeout', '3s']);
   t.is(late.code, 6);
-  t.regex(late.err, /stopped at n2: timed out after 3s: n2 is not back: its replica of shard 7 does not vote yet/);
+  t.regex(
+    late.err,
+    /stopped at n2: timed out after 3s: n2 was started, but is not ready: its replica of shard 7 does not vote yet/,
+  );
 });
 
 test('Ctrl-C in a rolling restart starts what was stopped, and stops no further node', async (t) => {
@@ -409,7 +412,7 @@ test('Ctrl-C in a rolling restart starts what was stopped, and stops no further 
   t.is(code, 130);
   t.deepEqual(local.signals, ['SIGTERM n1']);
   t.true(local.runs('n1'), 'it was started again');
-  t.regex(err, /interrupted; back after their restart: none; no further node is stopped/);
+  t.regex(err, /interrupted: no further node is restarted\. Restarted so far: none\./);
 });
 
 test('a rolling restart skips nodes that were stopped on purpose', async (t) => {
@@ -440,7 +443,7 @@ test('up --secure is refused while an unsecured cluster runs, and so is a second
   const secure = join(directory, 'keys');
   const refused = await kvctl(['up', '--secure', secure, '--state-dir', directory], { client, processes });
   t.is(refused.code, 4);
-  t.regex(refused.err, /runs already, unsecured/);
+  t.regex(refused.err, /is already running without security/);
   t.deepEqual(local.started, []);
   t.is((await local.run(['up', '--secure', secure])).code, 2);
 });

@@ -48,7 +48,7 @@ test('up waits for minutes while snapshots are being installed, and says what it
   busy(local, 4000, (look) => Math.floor(look / 400));
   const { code, err } = await local.run(['up']);
   t.is(code, 0, err);
-  t.regex(err, /^waiting {2}n2 does not answer yet; n3 gets snapshots \(9 installed\)$/m);
+  t.regex(err, /^waiting {2}n2 is not responding yet; n3 is receiving Raft snapshots \(9 installed\)$/m);
 });
 
 test('up gives up when nothing has changed for a minute, and leaves what runs alone', async (t) => {
@@ -58,7 +58,7 @@ test('up gives up when nothing has changed for a minute, and leaves what runs al
   t.is(code, 1);
   t.regex(
     err,
-    /UNREACHABLE: the cluster is not ready, and nothing has changed for 60 s: n2 does not answer yet; n3 gets/,
+    /UNREACHABLE: the cluster is not ready, and has made no progress for 60 s: n2 is not responding yet; n3 is receiving/,
   );
   t.deepEqual(local.signals, []);
 });
@@ -115,12 +115,12 @@ test('while a cluster runs, options for a different one are refused by name, and
   for (const [options, said] of [
     [
       ['--shards', '8'],
-      /--shards 8: the cluster here was founded with 1 shard; `kvctl cluster grow-shards`.*`kvctl up --fresh`/,
+      /--shards 8: the local cluster was created with 1 shard\. To add shards, use `kvctl cluster grow-shards`.*`kvctl up --fresh`/,
     ],
-    [['--nodes', '5'], /--nodes 5: the cluster here has 3 nodes: n1, n2, n3; `kvctl node add` adds one/],
-    [['--port', '4998'], /runs already, at nats:\/\/127\.0\.0\.1:4999; `kvctl down` stops it/],
-    [['--fresh'], /--fresh would delete its data; `kvctl down`/],
-    [['--topology', 'clustered'], /runs already, with one nats-server/],
+    [['--nodes', '5'], /--nodes 5: the local cluster has 3 nodes: n1, n2, n3\. To add a node, use `kvctl node add`/],
+    [['--port', '4998'], /is already running at nats:\/\/127\.0\.0\.1:4999\. Stop it first with `kvctl down`/],
+    [['--fresh'], /--fresh would delete its data\. Stop it first with `kvctl down`/],
+    [['--topology', 'clustered'], /is already running with one nats-server/],
   ] as const) {
     const { code, err } = await local.run(['up', ...options]);
     t.is(code, 4, options.join(' '));
@@ -185,7 +185,7 @@ test('the bootstrap options of a cluster are recovered from its own configuratio
       );
     t.regex(
       refusal(() => checkCounts(found, { shards: 16 })),
-      /^--shards 16: .*founded with 4 shards/,
+      /^--shards 16: .*created with 4 shards/,
     );
     t.regex(
       refusal(() => checkCounts(found, { nodes: 5 })),
@@ -203,7 +203,7 @@ test('a changed or different configuration file is refused, with the differences
     writeFileSync(other, JSON.stringify(file));
     t.regex(
       refusal(() => checkFile(found, other, false)),
-      /shards: founded with 4, .*other\.json says 16/,
+      /other\.json conflicts .*: shards is 4 in the cluster, but 16 in the file/,
     );
     writeFileSync(other, JSON.stringify({ ...file, shards: 4, limits: { maxValueBytes: 1000 } }));
     t.is(
@@ -212,13 +212,10 @@ test('a changed or different configuration file is refused, with the differences
       'what may differ does',
     );
     for (const [change, said] of [
-      [{ shards: 8 }, /shards: founded with 4, .*mine\.json says 8/],
-      [{ replication: 1 }, /replication: founded with 3, .* says 1/],
-      [{ engine: { type: 'classic-level' } }, /engine\.type: founded with rocksdb, .* says classic-level/],
-      [
-        { nodes: [...nodes, { id: 'n4' }] },
-        /nodes: founded with n1 \(zone zn1\), .*`kvctl node` adds and removes nodes/,
-      ],
+      [{ shards: 8 }, /mine\.json conflicts .*: shards is 4 in the cluster, but 8 in the file/],
+      [{ replication: 1 }, /replication is 3 in the cluster, but 1 in the file/],
+      [{ engine: { type: 'classic-level' } }, /engine\.type is rocksdb in the cluster, but classic-level in the file/],
+      [{ nodes: [...nodes, { id: 'n4' }] }, /nodes is n1 \(zone zn1\), .*change nodes with `kvctl node add`/],
     ] as const) {
       writeFileSync(source, JSON.stringify({ ...file, ...change }));
       t.regex(

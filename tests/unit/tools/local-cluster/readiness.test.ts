@@ -20,7 +20,7 @@ test('nodes that do not listen yet are starting, and the subject appears only in
     ports,
     (text) => said.add(text),
   );
-  await t.throwsAsync(ready, { message: /nothing has changed for 60 s: nobody listens on _kv\.main\.map/ });
+  await t.throwsAsync(ready, { message: /has made no progress for 60 s: nobody listens on _kv\.main\.map/ });
   t.deepEqual([...said], ['the nodes are starting']);
 });
 

@@ -140,7 +140,10 @@ test('a user whose permissions cannot be found is named, and the other users get
   const told = Object.fromEntries(users.map(({ name, problem }) => [name, problem]));
   t.is(told.node, undefined);
   t.is(told['app-shop'], 'nats-server.conf has no user with the key of app-shop.nk');
-  t.regex(told['app-web'] as string, /publish is no list there; it lacks kv\.get\.carts\.web\.> /);
+  t.regex(
+    told['app-web'] as string,
+    /publish permissions in nats-server\.conf are not a plain list\. Add these subjects yourself: kv\.get\.carts\.web\.> /,
+  );
   t.deepEqual(addedTo({ users } as Refreshed), { admin: ['_kv.main.map'] });
 });
 
@@ -176,12 +179,12 @@ test('a directory that cannot be written or is half written says so, and stays a
   rmSync(`${path}.new`, { recursive: true });
 
   writeFileSync(path, before.slice(0, before.indexOf('# app-web')));
-  t.throws(refresh, { code: 'CONFIG', message: /half written, .* line \d+ has no end/ });
+  t.throws(refresh, { code: 'CONFIG', message: /not a valid nats-server configuration: .* line \d+ is not closed/ });
   rmSync(path);
   t.throws(refresh, { code: 'CONFIG', message: /cannot read .*nats-server\.conf/ });
   t.false(existsSync(path));
   rmSync(join(directory, 'security.json'));
-  t.throws(refresh, { code: 'CONFIG', message: /is no secured directory/ });
+  t.throws(refresh, { code: 'CONFIG', message: /is not a secured directory/ });
 });
 
 test('a configuration is read as nats-server reads it', (t) => {
@@ -234,7 +237,7 @@ test('a JetStream domain that was configured later gets its permissions', async 
   t.true(added['app-web']?.includes('$JS.d.API.$KV.carts.web.>'));
   t.deepEqual(addedTo(refreshSecureDirectory(directory)), {});
   writeFileSync(path, 'no JSON');
-  t.throws(() => refreshSecureDirectory(directory), { message: /cluster\.config\.json is not JSON/ });
+  t.throws(() => refreshSecureDirectory(directory), { message: /cluster\.config\.json is not valid JSON/ });
 });
 
 test('the wildcards of earlier versions are replaced, in every form of list', async (t) => {
@@ -284,5 +287,5 @@ test('a bucket that a deny list makes read-only does not become writable togethe
   change(/publish: (\[\s*"kv\.get\.orders"[^\]]*\])/, `publish: { allow: $1, ${deny} }`);
   const refreshed = refreshSecureDirectory(directory);
   t.deepEqual(addedTo(refreshed), { 'app-shop': ['kv.txn.+.orders.stock'] });
-  t.regex(refreshed.users.at(-1)?.problem ?? '', /left out where its deny list may apply/);
+  t.regex(refreshed.users.at(-1)?.problem ?? '', /not granted, because they could bypass its deny list/);
 });

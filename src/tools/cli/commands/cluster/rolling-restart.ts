@@ -20,7 +20,7 @@ import { controlOf, requireLocal } from '../../parts/local-cluster.js';
 import { stepText } from '../../parts/restart-steps.js';
 
 const instead =
-  'stop one node after the other with SIGTERM, start it again, and before the next wait with `kvctl node ready --wait`';
+  'restart each node yourself: stop it with SIGTERM, start it again, and run `kvctl node ready NODE --wait` before the next';
 
 type Plan = { readonly ids: readonly string[]; readonly pauseMs: number; readonly timeoutMs: number };
 
@@ -114,7 +114,9 @@ export const rollingRestart: Command = {
     }
     if (isWhole) return exitCodes.ok;
     const done = listed(restarted.map(({ node }) => node));
-    io.err.write(`interrupted; back after their restart: ${done}; no further node is stopped (\`kvctl node ls\`)\n`);
+    io.err.write(
+      `interrupted: no further node is restarted. Restarted so far: ${done}. Check the nodes with \`kvctl node ls\`\n`,
+    );
     return exitCodes.interrupted;
   },
 };

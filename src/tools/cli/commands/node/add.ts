@@ -56,10 +56,11 @@ async function untilMember(
     hasDied = !context.processes.isRunning(started);
     if (hasDied) return true;
     member = nodeIn(await fetchView(client, context.timeoutMs), id);
-    gauge.show(0, undefined, member === undefined ? 'asks to be taken in' : `is ${member.liveness}`);
+    gauge.show(0, undefined, member === undefined ? 'is joining' : `is ${member.liveness}`);
     return member?.liveness === 'alive';
   };
-  const unmet = () => `node ${id} runs, but the cluster has not taken it in; it goes on asking`;
+  const unmet = () =>
+    `node ${id} is running, but has not joined the cluster yet, and keeps trying. See its log in ${context.stateDirectory}/logs`;
   const onSilence = (reason: string): void => gauge.show(0, undefined, reason);
   const isDone = await waitUntil(context, { unmet, timeoutMs: joinTimeoutMs, look, onSilence }).finally(gauge.stop);
   if (!hasDied) return isDone ? member : undefined;
@@ -89,7 +90,8 @@ async function untilSettled(
     if (total > 0) gauge.show(total - left, total, meter.note);
     return settled >= settledPolls;
   };
-  const unmet = () => 'replicas are still being moved; they go on';
+  const unmet = () =>
+    'replicas are still moving, and continue in the background. `kvctl shard moves` shows their progress';
   const onSilence = (reason: string): void => gauge.show(0, undefined, reason);
   return waitUntil(context, { unmet, timeoutMs, look, onSilence }).finally(gauge.stop);
 }
@@ -118,16 +120,19 @@ export const add: Command = {
     const client = await context.connect();
     // Ask the manager before starting the process, because a join needs a reachable manager.
     if (nodeIn(await fetchView(client, timeoutMs), node) !== undefined) {
-      throw new RingraftError('CONFLICT', `${node} is in the cluster already; \`kvctl node start ${node}\` starts it`);
+      throw new RingraftError(
+        'CONFLICT',
+        `${node} is already in the cluster. If it is stopped, run \`kvctl node start ${node}\``,
+      );
     }
     const member = await untilMember(context, client, startJoining(context, node, zone, weight));
     if (member === undefined) {
-      io.err.write(`the order stays in force: ${node} runs and goes on asking to be taken in\n`);
+      io.err.write(`interrupted: ${node} is running, and keeps trying to join the cluster\n`);
       return exitCodes.interrupted;
     }
     const meter = new CopyMeter(context, client, node);
     if (wait !== undefined && !(await untilSettled(context, client, node, wait.timeoutMs, meter))) {
-      io.err.write(`the order stays in force: ${node} is in the cluster, replicas go on being moved\n`);
+      io.err.write(`interrupted: ${node} is in the cluster, and replicas continue to move in the background\n`);
       return exitCodes.interrupted;
     }
     meter.printTotals();
@@ -135,7 +140,7 @@ export const add: Command = {
     const replicas = nodes.find(({ id }) => id === node)?.replicas ?? 0;
     const line = `${node} is in the cluster (zone ${member.zone}, weight ${member.weight}, epoch ${epoch})`;
     const holds =
-      wait === undefined ? '; replicas move to it by themselves' : `, ${counted(replicas, 'replica')} on it`;
+      wait === undefined ? '; replicas move to it automatically' : `, ${counted(replicas, 'replica')} on it`;
     const { zone: itsZone, weight: itsWeight } = member;
     await report(
       context,

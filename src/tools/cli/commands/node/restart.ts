@@ -28,11 +28,11 @@ export const restart: Command = {
     const wanted = { id, timeoutMs: limitMs, note, inWords: stepText };
     const isDone = await restartLocalNode(controlOf(context), client, wanted).finally(gauge.stop);
     if (!isDone) {
-      io.err.write(`interrupted: \`kvctl node ls\` shows whether ${id} runs\n`);
+      io.err.write(`interrupted: \`kvctl node ls\` shows whether ${id} is running\n`);
       return exitCodes.interrupted;
     }
     const tookMs = Math.round(clock.nowMs() - startedMs);
-    await report(context, { node: id, tookMs }, `${id} is back, after ${(tookMs / 1000).toFixed(1)} s`);
+    await report(context, { node: id, tookMs }, `${id} is back after ${(tookMs / 1000).toFixed(1)} s`);
     return exitCodes.ok;
   },
 };

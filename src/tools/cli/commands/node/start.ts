@@ -28,14 +28,15 @@ export const start: Command = {
       const client = await context.connect();
       return (await client.nodeStatus(id, context.timeoutMs)).pid === node.pid;
     };
-    const unmet = () => `${id} runs (process ${node.pid}) and does not answer`;
+    const unmet = () =>
+      `${id} is running (process ${node.pid}), but does not respond. See its log in ${stateDirectory}/logs`;
     const isDone = await waitUntil(context, { unmet, timeoutMs: limitMs, look, onSilence: () => {} });
     if (hasDied) throw stoppedByItself(stateDirectory, id);
     if (!isDone) {
-      io.err.write(`the order stays in force: ${id} goes on starting\n`);
+      io.err.write(`interrupted: ${id} continues to start in the background\n`);
       return exitCodes.interrupted;
     }
-    const line = `${id} ${wasRunning ? 'runs already' : 'runs'} (process ${node.pid})`;
+    const line = `${id} ${wasRunning ? 'is already running' : 'is running'} (process ${node.pid})`;
     await report(context, { node: id, pid: node.pid, wasRunning }, line);
     return exitCodes.ok;
   },

@@ -21,11 +21,11 @@ export const stop: Command = {
     const node = requireLocalNode(stateDirectory, requireLocal(context, withSigterm), id);
     const wasRunning = node !== undefined && processes.signal(node, flag(args, 'kill') ? 'SIGKILL' : 'SIGTERM');
     if (wasRunning && !(await untilEnded(context, node, limitMs))) {
-      io.err.write(`the order stays in force: ${id} goes on stopping\n`);
+      io.err.write(`interrupted: ${id} continues to shut down in the background\n`);
       return exitCodes.interrupted;
     }
     if (readMembership(stateDirectory).removed.includes(id)) forgetNode(stateDirectory, id);
-    await report(context, { node: id, wasRunning }, wasRunning ? `${id} has stopped` : `${id} did not run`);
+    await report(context, { node: id, wasRunning }, wasRunning ? `${id} has stopped` : `${id} was not running`);
     return exitCodes.ok;
   },
 };

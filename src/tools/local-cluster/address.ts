@@ -1,0 +1,43 @@
+/** The address of a local cluster. It is saved at every start, so that the next start can use the same ports. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { type LocalState, serversOf } from './state.js';
+
+export type SavedAddress = {
+  readonly servers: readonly string[];
+  readonly leafServers: readonly string[];
+  /** The port that the files of a secured cluster named at that start. */
+  readonly configuredPort?: number | undefined;
+};
+
+/** The ports to use if they are free, in the order of the brokers. */
+export type PreferredPorts = { readonly client: readonly number[]; readonly leaf: readonly number[] };
+
+const pathOf = (stateDirectory: string): string => join(stateDirectory, 'address.json');
+
+export const portOfUrl = (url: string): number => Number(new URL(url).port);
+
+/** The ports in network namespaces are left out, because they say nothing about this machine's. */
+const loopbackPorts = (urls: readonly string[]): readonly number[] =>
+  urls.filter((url) => new URL(url).hostname === '127.0.0.1').map(portOfUrl);
+
+export const portsOf = ({ servers, leafServers }: SavedAddress): PreferredPorts => ({
+  client: loopbackPorts(servers),
+  leaf: loopbackPorts(leafServers),
+});
+
+/** Returns undefined if no address was saved, or if the file is damaged. */
+export function readAddress(stateDirectory: string): SavedAddress | undefined {
+  try {
+    const address = JSON.parse(readFileSync(pathOf(stateDirectory), 'utf8')) as SavedAddress;
+    return portsOf(address).client.length === 0 ? undefined : address;
+  } catch {
+    return undefined;
+  }
+}
+
+export function saveAddress(stateDirectory: string, state: LocalState, configuredPort: number | undefined): void {
+  const leafServers = state.brokers.flatMap(({ leafUrl }) => leafUrl ?? []);
+  const address: SavedAddress = { servers: serversOf(state), leafServers, configuredPort };
+  writeFileSync(pathOf(stateDirectory), `${JSON.stringify(address, null, 2)}\n`);
+}

@@ -127,7 +127,7 @@ t.test('only administrators create buckets: an existing one is opened, and any o
   const wanted = { name: 'KV_orders', subjects: ['$KV.orders.>'], max_msgs_per_subject: 3 };
   t.match(await manager.streams.add(wanted), { config: { name: 'KV_orders', allow_direct: true } });
   const other = await failureOf(manager.streams.add({ ...wanted, max_age: 5_000_000_000 }));
-  t.match(other.message, /TTL is none, not 5000 ms.*kvctl bucket config orders/);
+  t.match(other.message, /ttl is none, not 5000 ms.*kvctl bucket config orders/);
   t.equal(other.api_error?.err_code, 10058);
   t.match(
     (await failureOf(manager.streams.add({ name: 'EVENTS', subjects: ['e.>'] }))).message,
@@ -184,7 +184,7 @@ t.test('a refusal by the store carries its message, and nothing is written', asy
     return nats.request(`$JS.ringraft.API.${subject}`, 'c', { headers: sent, timeout }).then((answer) => answer.json());
   };
   for (const [headers, sentence] of [
-    [{ 'Nats-Expected-Last-Sequence': '7' }, /Nats-Expected-Last-Sequence means nothing/],
+    [{ 'Nats-Expected-Last-Sequence': '7' }, /Nats-Expected-Last-Sequence is not supported/],
     [{ 'Nats-Expected-Last-Subject-Sequence': 'x' }, /wrong last sequence/],
     [{ 'Nats-Expected-Stream': 'KV_orders' }, /expected stream does not match/],
     [{ 'KV-Operation': 'RENAME' }, /PUT, DEL or PURGE/],

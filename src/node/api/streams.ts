@@ -24,6 +24,7 @@ export function warnOfStreams(
   for (const subject of subjects) {
     const warn = ({ payload, noResponders }: BusMessage): void => {
       for (const stream of noResponders ? [] : namesIn(payload)) {
+        // The start of this text must stay: released manuals tell operators to look for it.
         const what = `the JetStream stream ${stream} answers requests to ${subject} instead of the store`;
         logger.warn({ stream, subject }, `${what}: remove these subjects from the stream`);
       }

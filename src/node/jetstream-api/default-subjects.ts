@@ -75,6 +75,7 @@ export class DefaultSubjects {
     this.subscriptions = [jetStreamRoot(undefined), flowControlRoot(undefined)].map((root) =>
       reception.subscribe('every-node', `${root}>`, queue, (message) => this.receive(message)),
     );
+    // This text must stay: released manuals tell operators to look for it.
     logger.info({}, 'JetStream clients are served without a domain');
   }
 

@@ -13,7 +13,8 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 const minNode = [20, 19];
 const lockWaitMs = 10 * 60_000;
 
-const maxSilenceMs = 3000;
+/** Well below five seconds, because hashing the sources blocks the timer for a while. */
+const maxSilenceMs = 2000;
 
 /** The last line printed, and when. */
 let current = { text: 'Checking the set-up ...', sinceMs: Date.now() };

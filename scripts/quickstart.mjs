@@ -3,4 +3,5 @@
 import { bootstrap } from './bootstrap.mjs';
 
 await bootstrap({ natsServer: true, showsProgress: true });
+process.stderr.write('Starting the tour ...\n');
 await import('../dist/src/tools/cli/quickstart/main.js');

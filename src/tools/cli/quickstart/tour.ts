@@ -41,7 +41,7 @@ export type Tour = {
   readonly configPath: string;
   /** The directory in which the cluster is bootstrapped. Data of an earlier cluster there is deleted. */
   readonly stateDirectory: string;
-  readonly data: () => DataSet;
+  readonly data: () => DataSet | Promise<DataSet>;
   /**
    * What happens after the tour: `end` stops the cluster, `wait` keeps it until the signal, `stay` leaves it running.
    */
@@ -187,7 +187,9 @@ export async function runTour(tour: Tour): Promise<number> {
     doing('starting the cluster');
     const state = await Promise.race([begin(tour, printer), aborted]);
     client = await connect(state, 10_000);
-    const shown = await Promise.race([show({ client, io, stateDirectory }, tour.data(), printer), aborted]);
+    doing('preparing the data');
+    const data = await tour.data();
+    const shown = await Promise.race([show({ client, io, stateDirectory }, data, printer), aborted]);
     if (hasCut) heading('7. Partition a cluster, and write on both sides');
     doing('running the partition test');
     // `showPartition` is not raced against the interrupt, because it must stop its own cluster before it rejects.

@@ -46,13 +46,13 @@ const bindings = {
 
 /**
  * The AWS SDK is bundled into dist/s3, and only commands that use S3 load it. It is not a dependency of the package,
- * because its own dependencies would then float to versions that need a newer Node than `engines` allows. Its importers
- * are loaded on demand, so the path is relative to `parts`.
+ * because its own dependencies would then float to versions that need a newer Node than `engines` allows. The path is
+ * relative to `parts`.
  */
 const s3Sdk = {
   name: 's3-sdk',
   setup({ onResolve }) {
-    onResolve({ filter: /^\.\/s3-sdk\.js$/ }, () => ({ path: '../../s3/sdk.js', external: true }));
+    onResolve({ filter: /^\.\/s3-sdk\.js$/ }, () => ({ path: '../../s3/sdk.cjs', external: true }));
   },
 };
 
@@ -87,6 +87,22 @@ const natsPackage = {
     // This test for a polyfill makes Node.js load its web streams.
     onLoad({ filter: /nats[\\/]lib[\\/]src[\\/]mod\.js$/ }, ({ path }) => ({
       contents: readFileSync(path, 'utf8').replace('typeof globalThis.ReadableStream', '"function"'),
+    }));
+  },
+};
+
+/** string-width builds large Unicode tables when it is evaluated, and most commands never measure a text. */
+const lazyStringWidth = {
+  name: 'lazy-string-width',
+  setup({ onResolve, onLoad }) {
+    const namespace = 'lazy-string-width';
+    const importers = [];
+    onResolve({ filter: /^string-width$/ }, ({ importer, kind }) =>
+      kind === 'import-statement' ? { path: String(importers.push(importer) - 1), namespace } : undefined,
+    );
+    onLoad({ filter: /./, namespace }, ({ path }) => ({
+      contents: "let width; export default (...args) => (width ??= require('string-width').default)(...args);",
+      resolveDir: dirname(importers[path]),
     }));
   },
 };
@@ -137,35 +153,34 @@ const schedulerOnly = {
   },
 };
 
-/**
- * The `external` packages are not bundled, and are dependencies of the installed package. The licences of the bundled
- * packages are written next to the code.
- */
-async function bundle(name, entryPoints, external, options = {}) {
+const plugins = [s3Sdk, openTelemetry, oneTslib, natsPackage, schedulerOnly, declarations, bindings, sharedSettings];
+
+const defaults = {
+  absWorkingDir: root,
+  chunkNames: 'parts/[name]-[hash]',
+  bundle: true,
+  splitting: true,
+  platform: 'node',
+  format: 'esm',
+  target: 'node20',
+  plugins,
+  logLevel: 'error',
+  metafile: true,
+  ...compact,
+};
+
+const oneCommonJsFile = { format: 'cjs', splitting: false, outExtension: { '.js': '.cjs' } };
+
+/** Runs esbuild once for each of `builds`, and writes the licences of the bundled packages next to the code. */
+async function bundle(name, ...builds) {
   const target = join(root, 'dist', name);
   rmSync(target, { recursive: true, force: true });
-  const { metafile } = await build({
-    absWorkingDir: root,
-    entryPoints,
-    outdir: target,
-    chunkNames: 'parts/[name]-[hash]',
-    bundle: true,
-    splitting: true,
-    platform: 'node',
-    format: 'esm',
-    target: 'node20',
-    external,
-    plugins: [s3Sdk, openTelemetry, oneTslib, natsPackage, schedulerOnly, declarations, bindings, sharedSettings],
-    logLevel: 'error',
-    metafile: true,
-    ...compact,
-    // Bundled CommonJS libraries need `require` for Node's built-in modules.
-    banner: {
-      js: "import { createRequire as requireIn } from 'node:module'; const require = requireIn(import.meta.url);",
-    },
-    ...options,
-  });
-  writeFileSync(join(target, 'LICENSES.txt'), licencesOf(root, metafile));
+  const outputs = {};
+  for (const options of builds) {
+    const { metafile } = await build({ ...defaults, outdir: target, ...options });
+    Object.assign(outputs, metafile.outputs);
+  }
+  writeFileSync(join(target, 'LICENSES.txt'), licencesOf(root, { outputs }));
   return target;
 }
 
@@ -204,37 +219,53 @@ async function bundlePages() {
   writeFileSync(join(target, 'LICENSES.txt'), licencesOf(root, metafile));
 }
 
-// These packages stay external because they load files next to their own: a native build or a worker thread's script.
 const programs = await bundle(
   'bin',
   {
-    kvctl: 'dist/src/tools/cli/main.js',
-    kvd: 'dist/src/node/main.js',
-    'job-reaper': 'dist/src/tools/cli/job-reaper.js',
-    'fault-server': 'dist/src/tools/faults/main.js',
-    'test-supervisor': 'dist/src/tools/test-supervisor/main.js',
+    entryPoints: {
+      kvctl: 'dist/src/tools/cli/launcher.js',
+      kvd: 'dist/src/node/main.js',
+      'job-reaper': 'dist/src/tools/cli/job-reaper.js',
+      'fault-server': 'dist/src/tools/faults/main.js',
+      'test-supervisor': 'dist/src/tools/test-supervisor/main.js',
+    },
+    // These packages load files next to their own: a native build or a worker thread's script.
+    external: ['pino', 'snappy'],
+    // Bundled CommonJS libraries need `require` for Node's built-in modules.
+    banner: {
+      js: "import { createRequire as requireIn } from 'node:module'; const require = requireIn(import.meta.url);",
+    },
   },
-  ['pino', 'snappy'],
+  // kvctl is one script, because only that can have a code cache: see src/tools/cli/code-cache.ts. Its dynamic imports
+  // still delay the evaluation of a module.
+  {
+    entryPoints: { 'parts/kvctl': 'dist/src/tools/cli/main.js' },
+    ...oneCommonJsFile,
+    plugins: [...plugins, lazyStringWidth],
+    define: { 'import.meta.url': 'moduleUrl' },
+    supported: { 'dynamic-import': false },
+    banner: { js: "'use strict';" },
+  },
 );
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
-await compactChunk(programs, 'opentelemetry');
-await compactChunk(programs, 'certificates');
-await compactChunk(programs, 'level-rocksdb');
-await compactChunk(programs, 'classic-level');
+for (const chunk of ['opentelemetry', 'certificates', 'level-rocksdb', 'classic-level']) await compactChunk(programs, chunk);
 // The library has no banner: a program may bundle it as CommonJS, where `import.meta` is empty.
-const library = await bundle(
-  'lib',
-  { index: 'dist/src/index.js', kv: 'dist/src/client/nats-kv/index.js', testing: 'dist/src/tools/testing/index.js' },
-  [],
-  { banner: {} },
-);
+const library = await bundle('lib', {
+  entryPoints: {
+    index: 'dist/src/index.js',
+    kv: 'dist/src/client/nats-kv/index.js',
+    testing: 'dist/src/tools/testing/index.js',
+  },
+});
 await compactChunk(library, 'config');
 for (const bundled of [programs, library]) await compactChunk(bundled, 'nats-package');
 // The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code
 // imports bowser. The bundle has none of our names, so it is minified.
-await bundle('s3', { sdk: 'dist/src/tools/backup-targets/s3-sdk.js' }, ['bowser'], {
+await bundle('s3', {
+  entryPoints: { sdk: 'dist/src/tools/backup-targets/s3-sdk.js' },
+  ...oneCommonJsFile,
+  external: ['bowser'],
   mainFields: ['module', 'main'],
-  splitting: false,
   minify: true,
 });
 await copyNativeBuilds(root);

@@ -4,7 +4,7 @@
  */
 import { shellWord } from '../../src/base/text/index.js';
 import { loadCommands } from '../../src/tools/cli/catalogue.js';
-import { placeOfCommand } from '../../src/tools/cli/frame/operands.js';
+import { placeOfCommand } from '../../src/tools/cli/frame/command-place.js';
 import { kvctl } from '../support/kvctl.js';
 
 /** These commands wait for a signal, or pass their standard streams on to a program. */

@@ -21,7 +21,9 @@ function importsOf(path: string): Imports {
   const text = readFileSync(path, 'utf8');
   const of = (pattern: RegExp): readonly string[] => [...text.matchAll(pattern)].map(([, target]) => target as string);
   const eager = of(/(?:^|[;}])(?:import|(?:import|export)\b[\w$\s{},*]*\bfrom)\s*"([^"]+)"/gm);
-  return { eager, late: of(/\bimport\(\s*"([^"]+)"\s*\)/g) };
+  // The launcher of kvctl names its CommonJS bundle by a URL.
+  const late = of(path.endsWith('.cjs') ? /\brequire\(\s*"([^"]+)"\s*\)/g : /\b(?:import|new URL)\(\s*"([^"]+)"\s*(?:\)|,\s*import)/g);
+  return { eager, late };
 }
 
 /** The files and packages that a program loads. `isLateWanted` includes dynamic imports. */
@@ -55,19 +57,16 @@ test('kvd needs only packages that cannot be bundled', (t) => {
 
 test('kvctl and kvd each load only a few files at startup', (t) => {
   for (const name of ['kvctl.js', 'kvd.js']) {
-    const { size } = loadedBy(name, false).files;
+    const { size } = loadedBy(name, name === 'kvctl.js').files;
     t.true(size > 1 && size <= 30, `${name} loads ${size} files`);
   }
 });
 
-test('one file imports the AWS SDK, and only on demand', (t) => {
-  const own = [...loadedBy('kvctl.js', true).files].filter((path) => path.startsWith(directory));
-  const importersOf = (name: string) => own.filter((path) => importsOf(path).eager.some((one) => one.includes(name)));
-  t.deepEqual(
-    importersOf('/s3/').map((path) => /s3-objects/.test(path)),
-    [true],
-  );
-  t.deepEqual(importersOf('s3-objects'), []);
+test('kvctl loads the AWS SDK only on demand', (t) => {
+  const report = `process.on('exit', () => console.log(Object.keys(require.cache).filter((path) => path.includes('/s3/'))))`;
+  const program = `${report}; process.argv = ['node', 'kvctl', 'backup', 'ls', '--help']; import(${JSON.stringify(join(directory, 'kvctl.js'))})`;
+  t.regex(execFileSync(process.execPath, ['-e', program], { encoding: 'utf8' }), /kvctl backup ls.*\n\[\]\n$/s);
+  t.true(loadedBy('kvctl.js', true).files.has(join(s3Directory, 'sdk.cjs')));
   // The licences name every package that has code in a bundle.
   t.regex(readFileSync(join(s3Directory, 'LICENSES.txt'), 'utf8'), /^@aws-sdk\//m);
   t.notRegex(readFileSync(join(directory, 'LICENSES.txt'), 'utf8'), /^@(aws-sdk|smithy)\//m);

@@ -6,7 +6,7 @@
  * that socket from Node.js, to observe and to close it. It never writes to it.
  */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
-import { createConnection, isIPv6, type Socket } from 'node:net';
+import { createConnection, type Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Connection, errorText, NotNatsError, parseInfo, type ServerInfo } from './connection.js';
 import {
@@ -138,7 +138,7 @@ class LibraryAttempt implements DialProgress {
   private connectOptions(moreTls?: object): ConnectionOptions {
     const { address, server, options, settings } = this.target;
     return {
-      servers: `${isIPv6(address) ? `[${address}]` : address}:${server.port}`,
+      servers: `${address.includes(':') ? `[${address}]` : address}:${server.port}`,
       name: `${options.name} (${settings.lane})`,
       authenticator: (nonce) => this.credentials(nonce),
       ...(this.target.wantsTls && { tls: { ...this.tlsOptions(), ...moreTls } }),

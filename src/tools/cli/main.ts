@@ -1,5 +1,4 @@
-#!/usr/bin/env node
-/** The entry point and composition root of kvctl. Passes the NATS adapter and the process's streams to `run`. */
+/** The composition root of kvctl. Passes the NATS adapter and the process's streams to `run`. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isatty } from 'node:tty';
@@ -25,7 +24,7 @@ function runAsService(): void {
   if (![0, 1, 2].some(isatty)) process.on('SIGHUP', () => {});
 }
 
-async function main(): Promise<void> {
+export async function main(): Promise<void> {
   const interrupt = new AbortController();
   let outlasts = false;
   let interruptedMs = 0;
@@ -80,5 +79,3 @@ async function main(): Promise<void> {
   // A pending read of standard input would keep the process alive.
   if (interrupt.signal.aborted) process.stdin.destroy();
 }
-
-await main();

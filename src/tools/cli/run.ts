@@ -5,6 +5,7 @@
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
 import { helpGroups, isCommand, isDataCommand, loadCommands } from './catalogue.js';
 import { briefly, type Command, type Group, nameOf, texts } from './frame/command.js';
+import { placeOfCommand } from './frame/command-place.js';
 import { type CommandWord, commandWord, follow } from './frame/command-words.js';
 import {
   type CompletedArguments,
@@ -22,7 +23,7 @@ import { globalOptions } from './frame/global-options.js';
 import { inOwnTerms, misreadings } from './frame/habits.js';
 import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
 import { doubtAboutHelp } from './frame/help-requests.js';
-import { hideOperands, placeOfCommand, restoreIn, restoreOperand, restoreOperands } from './frame/operands.js';
+import { hideOperands, restoreIn, restoreOperand, restoreOperands } from './frame/operands.js';
 import { refuseUnclearVariables, swallowedWords, withSpelledSwitches } from './frame/switches.js';
 import { overriddenSelectors, refuseLostValues, typedOptions } from './frame/typed-options.js';
 import { refuseUnknown } from './frame/unknown-command.js';

@@ -2,7 +2,7 @@
  * Command lines as users of etcdctl, redis-cli and `nats kv` type them. A line is rewritten only if it would be a usage error
  * as it stands and its meaning is certain. Otherwise the usage error gets a hint.
  */
-import { placeOfCommand } from './operands.js';
+import { placeOfCommand } from './command-place.js';
 
 /** The commands that only read, and take a prefix as their argument. */
 const listing = ['scan', 'ls', 'keys', 'count', 'watch'];

@@ -38,19 +38,6 @@ export function hideOperands(
   return { visible: [...before, ...argv.slice(end + 1).map(hide)], operands };
 }
 
-/** The global options that take no value. */
-const flags = ['--help', '-h', '--version'];
-
-/** Returns the index of the command name, which follows any global options and their values. */
-export function placeOfCommand(argv: readonly string[]): number {
-  let at = 0;
-  while (argv[at]?.startsWith('-') === true) {
-    const option = argv[at] as string;
-    at += option.includes('=') || flags.includes(option) ? 1 : 2;
-  }
-  return at;
-}
-
 /** The arguments that are lists. For any other repeated argument, the last value wins. */
 const variadic = ['settings', 'keys', 'conditions', 'nodes', 'ids', 'groups', 'direction', 'more', 'words', 'members'];
 

@@ -1,0 +1,93 @@
+/**
+ * Loads kvctl's bundle with V8's code cache. Compiling takes most of a short command's time, and Node 20 has no compile
+ * cache of its own. Each command has its own cache file, which holds the functions that it ran.
+ *
+ * The cache is optional: no failure to read or write it fails a command.
+ */
+import { createRequire } from 'node:module';
+
+// An `import` of these modules would evaluate all their lazy exports.
+const require = createRequire(import.meta.url);
+const fs: typeof import('node:fs') = require('node:fs');
+const { join }: typeof import('node:path') = require('node:path');
+const { Script }: typeof import('node:vm') = require('node:vm');
+
+const maxCacheFiles = 16;
+
+export type LoadedProgram<Exports> = {
+  readonly exports: Exports;
+  /** Writes the cache file, unless a valid one exists. */
+  saveCache(): void;
+};
+
+const isOwn = ({ uid }: { readonly uid: number }): boolean => uid === process.getuid?.();
+
+/** Undefined without a home directory of this user's own. Under sudo, HOME may still be that of another user. */
+function cacheDirectory({ XDG_CACHE_HOME, HOME, NODE_DISABLE_COMPILE_CACHE }: NodeJS.ProcessEnv): string | undefined {
+  const base = XDG_CACHE_HOME || HOME;
+  if (!base?.startsWith('/') || NODE_DISABLE_COMPILE_CACHE || !isOwn(fs.statSync(base))) return undefined;
+  return join(base, XDG_CACHE_HOME ? '' : '.cache', 'ringraft');
+}
+
+/** V8 compares only the length of the source, so the name must change with every build and installation. */
+function cacheName(program: string, command: string): string {
+  const { ino, size, ctimeMs } = fs.statSync(program);
+  return ['kvctl', command, process.version, process.arch, ino, size, ctimeMs].join('-');
+}
+
+/** The file holds code, so it counts only if no other user can have written it. */
+function readCache(path: string): Buffer | undefined {
+  const file = fs.openSync(path, 'r');
+  try {
+    const stats = fs.fstatSync(file);
+    return isOwn(stats) && (stats.mode & 0o022) === 0 ? fs.readFileSync(file) : undefined;
+  } finally {
+    fs.closeSync(file);
+  }
+}
+
+function writeCache(directory: string, name: string, data: Buffer): void {
+  fs.mkdirSync(directory, { recursive: true, mode: 0o700 });
+  const newestFirst = fs
+    .readdirSync(directory)
+    .filter((other) => other.startsWith('kvctl-'))
+    .map((other) => join(directory, other))
+    .map((path) => ({ path, writtenMs: fs.statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0 }))
+    .sort((a, b) => b.writtenMs - a.writtenMs);
+  for (const { path } of newestFirst.slice(maxCacheFiles - 1)) fs.rmSync(path, { force: true });
+  // V8 verifies no checksum, so the file gets its name only when it is complete and on disk.
+  const unfinished = join(directory, `${name}.${process.pid}`);
+  try {
+    fs.writeFileSync(unfinished, data, { flag: 'wx', mode: 0o600, flush: true });
+    fs.renameSync(unfinished, join(directory, name));
+  } finally {
+    fs.rmSync(unfinished, { force: true });
+  }
+}
+
+function unlessFailed<T>(work: () => T): T | undefined {
+  try {
+    return work();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Evaluates a CommonJS bundle that expects its own URL in `moduleUrl`. */
+export function loadProgram<Exports>(url: URL, command: string): LoadedProgram<Exports> {
+  const path = fs.realpathSync(url);
+  const directory = unlessFailed(() => cacheDirectory(process.env));
+  const name = cacheName(path, command);
+  const cachedData = directory === undefined ? undefined : unlessFailed(() => readCache(join(directory, name)));
+  const source = `(function (module, require, moduleUrl) {${fs.readFileSync(path, 'utf8')}\n})`;
+  const script = new Script(source, { filename: path, ...(cachedData && { cachedData }) });
+  const module = { exports: {} as Exports };
+  script.runInThisContext()(module, createRequire(url), url.href);
+  return {
+    exports: module.exports,
+    saveCache() {
+      if (directory === undefined || script.cachedDataRejected === false) return;
+      unlessFailed(() => writeCache(directory, name, script.createCachedData()));
+    },
+  };
+}

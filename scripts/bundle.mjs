@@ -223,7 +223,6 @@ const programs = await bundle(
   'bin',
   {
     entryPoints: {
-      kvctl: 'dist/src/tools/cli/launcher.js',
       kvd: 'dist/src/node/main.js',
       'job-reaper': 'dist/src/tools/cli/job-reaper.js',
       'fault-server': 'dist/src/tools/faults/main.js',
@@ -236,6 +235,7 @@ const programs = await bundle(
       js: "import { createRequire as requireIn } from 'node:module'; const require = requireIn(import.meta.url);",
     },
   },
+  { entryPoints: { kvctl: 'dist/src/tools/cli/launcher.js' }, splitting: false, minifyWhitespace: false },
   // kvctl is one script, because only that can have a code cache: see src/tools/cli/code-cache.ts. Its dynamic imports
   // still delay the evaluation of a module.
   {
@@ -248,7 +248,8 @@ const programs = await bundle(
   },
 );
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
-for (const chunk of ['opentelemetry', 'certificates', 'level-rocksdb', 'classic-level']) await compactChunk(programs, chunk);
+for (const chunk of ['opentelemetry', 'certificates', 'level-rocksdb', 'classic-level'])
+  await compactChunk(programs, chunk);
 // The library has no banner: a program may bundle it as CommonJS, where `import.meta` is empty.
 const library = await bundle('lib', {
   entryPoints: {

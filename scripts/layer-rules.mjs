@@ -177,7 +177,7 @@ export const allowed = {
     'storage/wal',
   ],
   'node/faults': ['base', 'protocol/node-faults', 'storage/wal'],
-  'tools/faults': ['base', 'protocol/config', 'protocol/node-faults', 'protocol/transport'],
+  'tools/faults': ['base', 'base/text', 'protocol/config', 'protocol/node-faults', 'protocol/transport'],
   'tools/load-generator': ['base'],
   'tools/backup-targets': ['base'],
   'tools/terminal': ['base', 'base/text'],

@@ -18,11 +18,14 @@ const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'),
 type Imports = { readonly eager: readonly string[]; readonly late: readonly string[] };
 
 function importsOf(path: string): Imports {
-  const text = readFileSync(path, 'utf8');
+  // esbuild continues long strings on the next line.
+  const text = readFileSync(path, 'utf8').replaceAll('\\\n', '');
   const of = (pattern: RegExp): readonly string[] => [...text.matchAll(pattern)].map(([, target]) => target as string);
   const eager = of(/(?:^|[;}])(?:import|(?:import|export)\b[\w$\s{},*]*\bfrom)\s*"([^"]+)"/gm);
-  // The launcher of kvctl names its CommonJS bundle by a URL.
-  const late = of(path.endsWith('.cjs') ? /\brequire\(\s*"([^"]+)"\s*\)/g : /\b(?:import|new URL)\(\s*"([^"]+)"\s*(?:\)|,\s*import)/g);
+  // The launcher of kvctl names its CommonJS bundle by a URL. A message of the AWS SDK quotes a `require` in brackets.
+  const late = of(
+    path.endsWith('.cjs') ? /(?<!\[)\brequire\(\s*"([^"]+)"\s*\)/g : /\b(?:import|new URL)\(\s*"([^"]+)"\s*(?:\)|,\s*import)/g,
+  );
   return { eager, late };
 }
 

@@ -15,8 +15,7 @@ class Installation {
   constructor(private readonly home: string) {
     this.cache = join(home, '.cache', 'ringraft');
     mkdirSync(join(home, 'parts'));
-    const parts = join(packageRoot(), 'dist', 'bin', 'parts');
-    cpSync(join(parts, '..', 'kvctl.js'), join(home, 'kvctl.mjs'));
+    cpSync(join(packageRoot(), 'dist', 'bin', 'kvctl.js'), join(home, 'kvctl.mjs'));
     this.build('old');
   }
 

@@ -7,7 +7,7 @@ import { show, showBucket } from '../../parts/buckets.js';
 
 export const config: Command = {
   command: ['config <name>', 'set <name>'],
-  describe: 'Change the settings of a bucket while it is in use; without options, show them',
+  describe: 'Change the settings of a bucket; works while it is in use. Without options, show them',
   builder: (parser) =>
     settingOptions(nameArgument(parser))
       .example('$0 bucket config sessions --ttl 30m', 'set the default TTL for future writes')

@@ -51,6 +51,11 @@ export class RequestsClient extends CoreClient implements KeyClient {
     this.snapshots = new OpenSnapshots(clock);
   }
 
+  /** @internal The `max_payload` of the NATS server. */
+  get maxPayloadBytes(): number {
+    return this.parts.bus.maxPayloadBytes;
+  }
+
   protected override askMany<T>(
     method: Method<T>,
     bucket: string,

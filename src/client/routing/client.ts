@@ -228,6 +228,11 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     });
   }
 
+  /** @internal The `max_payload` of the NATS server. */
+  get maxPayloadBytes(): number {
+    return this.deps.bus.maxPayloadBytes;
+  }
+
   /** @internal */
   protected override checkOpen(): void {
     super.checkOpen();

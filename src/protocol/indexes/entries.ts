@@ -132,6 +132,13 @@ function indexedOf(sources: readonly Source[], key: Buffer, value: Buffer): read
 export const entriesOf = (sources: readonly Source[], key: Buffer, value: Buffer): readonly (readonly Buffer[])[] =>
   indexedOf(sources, key, value).map(({ entries }) => entries);
 
+/** Returns the distinct values that an index finds in a key, without the limit of `maxElements`. */
+export function indexedValues(source: Source, key: Buffer, value: Buffer): readonly Scalar[] {
+  if (source.type === 'value') return [...new Set(scalarsIn(parsed(value, source.steps.length === 0), source.steps))];
+  const part = partOfKey(key, source.part);
+  return part === undefined ? [] : [part.toString()];
+}
+
 /** Whether the path selects no element of `after` that `before` lacks. Elements beyond `maxElements` count too. */
 export function addsNoElement(source: Source, before: Buffer, after: Buffer): boolean {
   if (source.type !== 'value') return true;

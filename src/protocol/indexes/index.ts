@@ -11,6 +11,7 @@ export {
   addsNoElement,
   entriesOf,
   type Indexed,
+  indexedValues,
   isCompared,
   keyOfPlace,
   maxElements,

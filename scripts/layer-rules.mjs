@@ -182,7 +182,16 @@ export const allowed = {
   'tools/backup-targets': ['base'],
   'tools/terminal': ['base', 'base/text'],
   'tools/security': ['base', 'protocol/config', 'protocol/operations', 'protocol/wire'],
-  'tools/import-export': ['base', 'base/text', 'client/core', 'client/routing', 'protocol/ring', 'tools/terminal'],
+  'tools/import-export': [
+    'base',
+    'base/text',
+    'client/core',
+    'client/routing',
+    'protocol/indexes',
+    'protocol/ring',
+    'protocol/wire',
+    'tools/terminal',
+  ],
   'tools/move-in': [
     'base',
     'base/text',

@@ -66,7 +66,7 @@ t.test('an export leaves leased keys out, and an edit in the console keeps the l
   await filled('edited');
   const { out, err } = await kvctl('export', '-b', 'edited');
   t.notMatch(out, address);
-  t.match(err, /exported 1 key\nleft out 1 key on a lease/);
+  t.match(err, /exported 1 key\nskipped 1 key attached to a lease/);
   const { revision = 0 } = (await client.get('edited', address)) ?? {};
   const parts = { client, clock: systemClock, timeoutMs: 30_000 };
   await putKey(parts as never, { bucket: 'edited', name: address, text: '10.0.0.9', revision } as never);

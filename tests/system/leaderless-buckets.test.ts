@@ -89,7 +89,7 @@ t.test('a value of the wrong kind is refused with its line, or put aside', async
   writeFileSync(path, '{"key":"k0","value":"1"}\n{"key":"b","value":"much"}\n{"key":"k1","value":"3"}\n');
   const { code, stderr } = await cluster.kvctl(['import', '-b', 'counter', path]);
   t.equal(code, 2);
-  t.match(stderr, /line 2: a counter is a whole number, not much/);
+  t.match(stderr, /line 2: a value in a bucket of counters must be an integer, not much/);
   const aside = join(cluster.directory, 'aside.ndjson');
   await kvctl('import', '-b', 'counter', path, '--skip-errors', aside);
   t.equal((await kvctl('get', '-b', 'counter', 'k1')).trim(), '3');

@@ -266,7 +266,7 @@ t.test("kvctl's data commands print the same for an application with a key prefi
   }
   await until('the snapshots are released', async () => (await openSnapshots()) === 0);
   t.match(await as('app-blog', 'export - blog. -b tags --snapshot'), { stdout: /^$/, stderr: /is leaderless/ });
-  t.match((await as('app-blog', 'export - blog. -b posts')).stderr, 'left out 1 key on a lease');
+  t.match((await as('app-blog', 'export - blog. -b posts')).stderr, 'skipped 1 key attached to a lease');
 
   const exported = await done('export - blog. -b tags');
   t.match(exported, /"expiresAtMs":\[null,\d+\]/);

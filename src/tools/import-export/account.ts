@@ -70,13 +70,15 @@ export function balanceText(balance: Balance, storedWord = 'stored'): string {
   const always = [
     [balance.stored, storedWord],
     [balance.replaced, 'replaced by a later row'],
-    [balance.putAside, 'put aside'],
+    [balance.putAside, 'rejected'],
   ] as const;
   const others = [
     [balance.present, 'already present'],
     [balance.expired, 'expired'],
-    ...Object.entries(balance.leftOut).map(([reason, rows]) => [rows, `left out (${reason})`] as const),
-    [balance.unfinished, 'unfinished'],
+    ...Object.entries(balance.leftOut).map(
+      ([reason, rows]) => [rows, `skipped (${reason === 'repeated heading' ? 'repeated header' : reason})`] as const,
+    ),
+    [balance.unfinished, 'not confirmed'],
   ] as const;
   const parts = [...always, ...others.filter(([rows]) => rows > 0)].map(
     ([rows, what]) => `${formatCount(rows)} ${what}`,

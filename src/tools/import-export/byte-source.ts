@@ -49,7 +49,7 @@ export class ByteSource {
   private async need(count: number): Promise<void> {
     await this.more(count);
     if (this.buffer.length < count)
-      throw new RingraftError('BAD_REQUEST', 'the file is not whole: it ends in the middle');
+      throw new RingraftError('BAD_REQUEST', 'the file is truncated. Copy or create it again');
   }
 
   /** Collects chunks until there are `count` bytes or the stream ends, so that a long value is copied only once. */

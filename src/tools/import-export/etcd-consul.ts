@@ -14,7 +14,7 @@ export const etcdFrame: Frame = { opening: '{"header":{"revision":0},"kvs":[\n',
 /** etcd and Consul omit an empty value or write it as null. */
 function fromBase64(value: unknown, what: string, line: number): Buffer {
   if (value === undefined || value === null) return Buffer.alloc(0);
-  if (typeof value !== 'string') throw atLine(line, `the ${what} is not base64`);
+  if (typeof value !== 'string') throw atLine(line, `the ${what} must be a base64 string`);
   try {
     return decodeText(value, 'base64', what);
   } catch (cause) {
@@ -33,8 +33,8 @@ function otherFields(known: readonly string[], note: Reports['note']): (name: st
     reported.add(name);
     note(
       reported.size > maxShownFields
-        ? 'further fields are not kept'
-        : `the field ${JSON.stringify(name.slice(0, maxShownNameLength))} is not kept`,
+        ? 'further fields are not imported'
+        : `the field ${JSON.stringify(name.slice(0, maxShownNameLength))} is not imported`,
     );
   };
 }
@@ -48,7 +48,7 @@ const pairIn = (
     const { fields, line } = row;
     for (const name of Object.keys(fields)) onField(name);
     const [key, value] = from(fields);
-    if (key.length === 0) throw atLine(line, 'there is no key');
+    if (key.length === 0) throw atLine(line, 'the key is missing');
     return { key, value, line, source: row.asJson() };
   });
 
@@ -84,10 +84,14 @@ export async function* readEtcd(json: JsonReader, { note }: Reports): AsyncGener
       if (leased === leasedBefore) yield pair;
     }
   }
-  if (hasMembers && !isResponse) throw atLine(json.line, "not etcd's: the object has neither header nor kvs");
+  if (hasMembers && !isResponse)
+    throw atLine(json.line, 'not an etcd export: the object has neither "header" nor "kvs"');
   if (leased > 0)
-    note(`left out ${counted(leased, 'key')} on a lease in etcd: the file does not say when a lease ends`);
-  if (count > read) note(`etcd had ${counted(count, 'key')}, and the file holds ${formatCount(read)} of them`);
+    note(`skipped ${counted(leased, 'key')} with an etcd lease, because the file does not say when the lease expires`);
+  if (count > read)
+    note(
+      `etcd had ${counted(count, 'key')}, but the file has only ${formatCount(read)}. To get all, run etcdctl without --limit`,
+    );
   await expectEnd(json);
 }
 
@@ -98,7 +102,7 @@ export async function* readConsul(json: JsonReader, { note }: Reports): AsyncGen
   for await (const piece of elementsOf(json)) {
     yield pairIn(piece, onField, (fields) => {
       const key = fields.key ?? fields.Key;
-      if (typeof key !== 'string') throw atLine(piece.line, 'there is no key');
+      if (typeof key !== 'string') throw atLine(piece.line, 'the key is missing');
       if (!('value' in fields || 'Value' in fields)) empty++;
       if (Number(fields.flags ?? fields.Flags ?? 0) !== 0) flagged++;
       const scopes = [fields.namespace, fields.Namespace, fields.partition, fields.Partition];
@@ -106,8 +110,8 @@ export async function* readConsul(json: JsonReader, { note }: Reports): AsyncGen
       return [utf8Of(key, 'key', piece.line), fromBase64(fields.value ?? fields.Value, 'value', piece.line)];
     });
   }
-  if (empty > 0) note(`stored empty: ${counted(empty, 'key')} without a value`);
-  if (flagged > 0) note(`${counted(flagged, 'key')} had flags in Consul, which are not kept`);
-  if (scoped > 0) note(`${counted(scoped, 'key')} had a namespace or partition in Consul, which is not kept`);
+  if (empty > 0) note(`${counted(empty, 'key')} had no value in the file, and got an empty one`);
+  if (flagged > 0) note(`${counted(flagged, 'key')} had flags in Consul, which are not imported`);
+  if (scoped > 0) note(`${counted(scoped, 'key')} had a namespace or partition in Consul, which is not imported`);
   await expectEnd(json);
 }

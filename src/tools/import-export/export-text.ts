@@ -127,7 +127,10 @@ function rowOf(record: ExportedRecord, place: Place, options: ExportOptions): st
   const { key, value, siblings, revision, expiresAtMs, memberExpiries } = record;
   const { keyEncoding, valueEncoding, withRevisions, withSiblings, format } = options;
   if (siblings !== undefined && !withSiblings) {
-    throw new RingraftError('BUSY', 'nobody could say that the bucket holds several values a key: export it again');
+    throw new RingraftError(
+      'BUSY',
+      "a key has siblings, but the table has no column for them because the bucket's settings could not be read. Run the export again",
+    );
   }
   const isPlain = keyEncoding === 'utf8' && valueEncoding === 'utf8';
   const areTexts = isPlain && isUtf8(key) && isUtf8(value);

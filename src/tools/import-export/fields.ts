@@ -4,10 +4,10 @@
  * Invariant: no data in a row is dropped silently. A field that the record cannot hold causes an error that names the
  * field.
  */
-import { described, messageOf, RingraftError, unknownName } from '../../base/index.js';
+import { described, isRingraftError, messageOf, RingraftError, unknownName } from '../../base/index.js';
 import { decodeText, type Encoding, encodings, parseDuration } from '../../base/text/index.js';
 import { expiriesIn, parsedJson } from './member-expiries.js';
-import { atLine, type ImportedRecord } from './record.js';
+import { atLine, type ImportedRecord, withAdvice } from './record.js';
 import { siblingsIn } from './siblings.js';
 
 /** A row of an input file. Field values are strings or, in JSON, any JSON value. */
@@ -33,6 +33,8 @@ export type ColumnOptions = {
   readonly keyEncoding: Encoding;
   readonly valueEncoding: Encoding;
   readonly nowMs: number;
+  /** Returns the advice for a file whose first row shows that it needs `--key`, or another one. */
+  readonly keyAdvice?: (() => string | undefined) | undefined;
 };
 
 /** The standard field names: an export writes them, and an import stores them. */
@@ -61,10 +63,31 @@ const unused: readonly string[] = [...factsOfReads, exportMark, ''];
 export type RowReader = (row: Row) => ImportedRecord;
 
 export function rowReader(options: ColumnOptions): RowReader {
-  if (options.key !== undefined) return chosenColumns(options);
-  if (options.value === undefined) return ownRows(options);
-  const message = '--value names the column with the values: --key must name that with the keys';
-  throw new RingraftError('BAD_REQUEST', message);
+  if (options.key !== undefined) return advisingAtFirstRow(chosenColumns(options), options);
+  if (options.value === undefined) return advisingAtFirstRow(ownRows(options), options);
+  const advice = options.keyAdvice?.();
+  throw new RingraftError('BAD_REQUEST', `--value requires --key${advice === undefined ? '' : `. ${advice}`}`);
+}
+
+/** The error for a field that a row should not have, or lacks. Another `--key` may be the remedy. */
+const wrongFields = (line: number, message: string): RingraftError => withAdvice(atLine(line, message), '', 'key');
+
+/** If already the first row has the wrong fields, the options are at fault rather than the row. */
+function advisingAtFirstRow(read: RowReader, { key, keyAdvice }: ColumnOptions): RowReader {
+  let isFirst = true;
+  return (row) => {
+    if (!isFirst) return read(row);
+    isFirst = false;
+    try {
+      return read(row);
+    } catch (error) {
+      const advice = isRingraftError(error) && error.fields.option === 'key' ? keyAdvice?.() : undefined;
+      if (advice === undefined) throw error;
+      const hasOwnField = Object.keys(row.fields).some((name) => /^(key|value)(b64)?$/i.test(name.trim()));
+      const required = wrongFields(row.line, '--key is required, because the row has no field "key"');
+      throw withAdvice(key === undefined && !hasOwnField ? required : (error as RingraftError), `. ${advice}`);
+    }
+  };
 }
 
 /** Whether the options are `--key key --value value`, which name the standard fields of an export. */
@@ -79,7 +102,7 @@ export function utf8Of(text: string, what: string, line: number): Buffer {
   // The first test is the faster one, and most text has no surrogate at all.
   const half = /[\ud800-\udfff]/.test(text) ? /\p{Surrogate}/u.exec(text)?.[0] : undefined;
   if (half === undefined) return Buffer.from(text);
-  throw atLine(line, `the ${what} holds ${JSON.stringify(half)}, which is half of a character`);
+  throw atLine(line, `the ${what} is not valid Unicode: it contains the unpaired surrogate ${JSON.stringify(half)}`);
 }
 
 export function decoded(text: string, encoding: Encoding, what: string, line: number): Buffer {
@@ -99,7 +122,8 @@ function ownRows(options: ColumnOptions): RowReader {
     if (known !== undefined) return known;
     const plain = written.trim().toLowerCase();
     const found = [...ownFields, ...unused].find((name) => name.toLowerCase() === plain);
-    if (found === undefined) throw atLine(row.line, withHint(unknownName('field', written, ownFields), row, plain));
+    if (found === undefined)
+      throw wrongFields(row.line, withHint(unknownName('field', written, ownFields), row, plain));
     // Names with surrounding whitespace are not cached: a file could fill the cache with endless variants.
     if (written.length === plain.length) names.set(written, found);
     return found;
@@ -109,15 +133,16 @@ function ownRows(options: ColumnOptions): RowReader {
     for (const written of Object.keys(row.fields)) {
       const name = nameOf(written, row);
       if (unused.includes(name)) continue;
-      if (row.repeated?.includes(written)) throw atLine(row.line, `there are two fields ${written}`);
+      if (row.repeated?.includes(written)) throw atLine(row.line, `the field ${written} occurs twice`);
       const value = row.fields[written];
       // A null `value` is kept, because null is a valid JSON value.
       if (value === undefined || (value === null && name !== 'value')) continue;
-      if (found[name as OwnField] !== undefined) throw atLine(row.line, `there are two fields ${name}`);
+      if (found[name as OwnField] !== undefined) throw atLine(row.line, `the field ${name} occurs twice`);
       if (typeof value === 'string') found[name as OwnField] = texts.has(name) ? value : value.trim();
-      else if (name.endsWith('B64')) throw atLine(row.line, `"${name}" is base64, not ${described(value)}`);
+      else if (name.endsWith('B64'))
+        throw atLine(row.line, `"${name}" must be a base64 string, not ${described(value)}`);
       else if (name === 'value' && value === null && !isAbsent(row.fields.valueB64)) continue;
-      else if (name === 'key') found.key = keyOf(row, written, 'no key:');
+      else if (name === 'key') found.key = keyOf(row, written);
       else found[name as OwnField] = row.textOf(written);
     }
     return ownRecord(found, row, options);
@@ -126,9 +151,9 @@ function ownRows(options: ColumnOptions): RowReader {
 
 function withHint(message: string, { fields }: Row, name: string): string {
   if (name === 'flags')
-    return `${message}. If Consul wrote the file, use --format consul; else --key key --value value`;
+    return `${message}. If the file comes from Consul, use --format consul, and otherwise --key key --value value`;
   if ('key' in fields || name === 'key') return message;
-  return `${message}${message.endsWith('?') ? '' : '.'} For columns of another name there are --key and --value`;
+  return `${message}${message.endsWith('?') ? '' : '.'} To import other fields, use --key and --value`;
 }
 
 type Found = Partial<Record<OwnField, string>>;
@@ -138,11 +163,11 @@ function bytesOf(found: Found, plain: 'key' | 'value', encoding: Encoding, line:
   const encoded = plain === 'key' ? found.keyB64 : found.valueB64;
   if (encoded === undefined) {
     if (text !== undefined) return decoded(text, encoding, plain, line);
-    throw atLine(line, `there is no "${plain}" (text) or "${plain}B64" (base64)`);
+    throw atLine(line, `the field "${plain}" (text) or "${plain}B64" (base64) is missing`);
   }
   const bytes = decoded(encoded, 'base64', `${plain}B64`, line);
   if (text === undefined || bytes.equals(decoded(text, encoding, plain, line))) return bytes;
-  throw atLine(line, `"${plain}" and "${plain}B64" say different things`);
+  throw atLine(line, `"${plain}" and "${plain}B64" have different contents. Remove one of them`);
 }
 
 function ownRecord(found: Found, row: Row, options: ColumnOptions): ImportedRecord {
@@ -173,7 +198,7 @@ function encodingsOf(text: string | undefined, options: ColumnOptions, line: num
   const [key, value = key] = names;
   const isKnown = (name: string | undefined): name is Encoding => encodings.includes(name as Encoding);
   if (names.length <= 2 && isKnown(key) && isKnown(value)) return { keyEncoding: key, valueEncoding: value };
-  throw atLine(line, `unknown encoding ${text}; known are ${encodings.join(', ')}`);
+  throw atLine(line, `unknown encoding ${text}; it must be one of ${encodings.join(', ')}`);
 }
 
 const fieldsOfExpiry = ['expiresAtMs', 'ttlMs', 'ttl'] as const;
@@ -188,7 +213,7 @@ function expiryOf(found: Found, nowMs: number, line: number): number | string | 
   const given = fieldsOfExpiry.filter((name) => (found[name] ?? '') !== '');
   const [name] = given;
   if (name === undefined) return undefined;
-  if (given.length > 1) throw atLine(line, `${given.join(' and ')}: one of them says how long the key lives`);
+  if (given.length > 1) throw atLine(line, `${given.join(' and ')} cannot be combined. Keep only one of them`);
   const text = found[name] as string;
   if (name === 'expiresAtMs' && /^[[{]/.test(text)) return text;
   // Redis and the NATS API both report "no TTL" as -1.
@@ -202,7 +227,7 @@ function expiryOf(found: Found, nowMs: number, line: number): number | string | 
   }
   const ms = Number(text);
   if (text.trim() === '' || !Number.isSafeInteger(ms) || ms < 0) {
-    throw atLine(line, `${name} is a whole number of milliseconds, not ${text}`);
+    throw atLine(line, `${name} must be a whole number of milliseconds, not ${text}`);
   }
   return name === 'ttlMs' ? nowMs + ms : ms;
 }
@@ -210,32 +235,32 @@ function expiryOf(found: Found, nowMs: number, line: number): number | string | 
 /** MongoDB's Extended JSON wraps these types in an object with one field, whose text identifies the value. */
 const extendedIds = ['$oid', '$uuid', '$numberInt', '$numberLong', '$numberDecimal'];
 
-function keyOf(row: Row, column: string, refusal: string): string {
+function keyOf(row: Row, column: string): string {
   const value = row.fields[column];
   if (typeof value === 'string') return value;
   if (typeof value === 'number' || value === undefined) return row.textOf(column);
   const [only, ...others] = Object.entries(row.inner?.(column)?.fields ?? {});
   if (only !== undefined && others.length === 0 && extendedIds.includes(only[0]) && typeof only[1] === 'string')
     return only[1];
-  throw atLine(row.line, `${refusal} ${described(value)}`);
+  throw atLine(row.line, `the key field ${column} must be a string or a number, not ${described(value)}`);
 }
 
 /**
  * Finds the field `wanted`, and returns the object that holds it and its name there. `user.id` means `id` inside
  * `user`, unless a field has that whole name.
  */
-function fieldOf(row: Row, wanted: string): readonly [Row, string] {
+function fieldOf(row: Row, wanted: string, fail = atLine): readonly [Row, string] {
   const plain = wanted.trim().toLowerCase();
   const [name, ...others] = Object.hasOwn(row.fields, wanted)
     ? [wanted]
     : Object.keys(row.fields).filter((each) => each.trim().toLowerCase() === plain);
   if (name !== undefined && row.repeated?.includes(name) === true)
-    throw atLine(row.line, `there are two fields ${name}`);
+    throw atLine(row.line, `the field ${name} occurs twice`);
   if (name !== undefined && others.length === 0) return [row, name];
   const dot = wanted.indexOf('.');
   const inner = dot < 0 ? undefined : row.inner?.(wanted.slice(0, dot));
-  if (inner !== undefined) return fieldOf(inner, wanted.slice(dot + 1));
-  throw atLine(row.line, unknownName('column', wanted, Object.keys(row.fields)));
+  if (inner !== undefined) return fieldOf(inner, wanted.slice(dot + 1), fail);
+  throw fail(row.line, unknownName('column', wanted, Object.keys(row.fields)));
 }
 
 function textIn(row: Row, column: string): string {
@@ -248,10 +273,9 @@ function textIn(row: Row, column: string): string {
  * member name in a JSON map.
  */
 export function chosenColumns(options: ColumnOptions): (row: Row, name?: string) => ImportedRecord {
-  const noKey = `there is no key: ${options.key} is`;
   return (row, name = '') => {
     const { line, source } = row;
-    const keyText = options.key === undefined ? name : keyOf(...fieldOf(row, options.key), noKey);
+    const keyText = options.key === undefined ? name : keyOf(...fieldOf(row, options.key, wrongFields));
     const key = decoded(keyText, options.keyEncoding, 'key', line);
     const value =
       options.value === undefined

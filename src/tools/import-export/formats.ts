@@ -7,12 +7,14 @@ import { isDescriptor } from './existing-file.js';
 import { namedFormat } from './file-name.js';
 import { encodingOf, isWebPage, textOf, unpacked } from './input.js';
 import { type JsonOptions, noteUnusedColumns, openJson } from './json-formats.js';
+import { readTwice } from './read-twice.js';
 import type { Opened } from './record.js';
 import { refuseAppendOnlyPath } from './redis-append-only.js';
 import { isRedisFile, readRedis } from './redis-file.js';
 import { refuseToOverwrite } from './redis-left-out.js';
 import type { TableOptions } from './table-layout.js';
 import { openTable, type Rereading } from './table-records.js';
+import { openTypedTable, type TextPasses } from './typed-table.js';
 
 export const importFormats = ['ndjson', 'csv', 'tsv', 'json', 'map', 'etcd', 'consul', 'redis'] as const;
 export type ImportFormat = (typeof importFormats)[number];
@@ -34,6 +36,10 @@ const tableFlags = {
   hasHeading: '--header or --no-header',
   columns: '--columns',
   skipLines: '--skip-lines',
+  toLine: '--to-line',
+  comment: '--comment',
+  types: '--types',
+  hasDecimalComma: '--decimal-comma',
 } as const satisfies Record<keyof TableOptions, string>;
 
 /** Returns the first table-only flag that the user gave. */
@@ -41,7 +47,7 @@ const tableFlagIn = (options: TableOptions): string | undefined =>
   Object.entries(tableFlags).find(([name]) => options[name as keyof TableOptions] !== undefined)?.[1];
 
 function refuseFlag(flag: string | undefined, meantFor: string, what: string): void {
-  if (flag !== undefined) throw new RingraftError('BAD_REQUEST', `${flag} is for ${meantFor}, not for ${what}`);
+  if (flag !== undefined) throw new RingraftError('BAD_REQUEST', `${flag} applies only to ${meantFor}, not to ${what}`);
 }
 
 const rowsFlagIn = ({ rows }: JsonOptions): string | undefined => (rows === undefined ? undefined : '--rows');
@@ -73,23 +79,35 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
   await refuseAppendOnlyPath(options.path);
   const { head, all } = await unpacked(input);
   if (isRedisFile(head)) {
-    refuseTextOptions('a Redis file', options);
+    refuseTextOptions('a Redis dump', options);
     if (options.redisLeftOut !== undefined) await refuseToOverwrite(options.redisLeftOut);
     return { what: 'a Redis file', records: readRedis(all, options) };
   }
   const { format } = options;
   if (format === 'redis' || options.redisLeftOut !== undefined) {
-    throw new RingraftError('BAD_REQUEST', 'the file does not begin as Redis files do');
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'the file is not a Redis dump (RDB), which --format redis and --redis-left-out require',
+    );
   }
-  if (options.redisDatabase !== undefined) options.note('--redis-database has no effect: this is no Redis file');
+  if (options.redisDatabase !== undefined)
+    options.note('--redis-database is ignored, because the file is not a Redis dump');
   const encoding = encodingOf(head, options.encoding);
   const start = new TextDecoder(encoding).decode(head, { stream: true });
   if (options.skipLines === undefined && isWebPage(start)) {
-    const hint = 'if it was downloaded, that is an error page or the page about the file, and not the raw file';
-    throw new RingraftError('BAD_REQUEST', `the file is an HTML page or XML: ${hint}`);
+    const hint = 'A download may have returned an error page or a preview: download the raw file';
+    throw new RingraftError('BAD_REQUEST', `the file is an HTML page or XML, which cannot be imported. ${hint}`);
   }
   const reread = await rereader(options.path, encoding);
-  const opened = await openText(textOf(all, encoding), start, format, { ...options, reread });
+  const twice = async (): Promise<TextPasses> => {
+    const passes = await readTwice(all, reread === undefined ? undefined : options.path);
+    return {
+      first: textOf(passes.first, encoding),
+      second: textOf(passes.second, encoding),
+      close: () => passes.close(),
+    };
+  };
+  const opened = await openText({ once: () => textOf(all, encoding), twice }, start, format, { ...options, reread });
   if (encoding === 'utf-8') return opened;
   // The rejects file is written in UTF-8. It starts with a byte-order mark, which overrides --encoding, so that the
   // file can be imported with the same options.
@@ -98,21 +116,26 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
   return { ...opened, what: `${opened.what} in ${encoding}`, frame };
 }
 
+/** The text of the input. Only one of the two functions may be called. */
+type Input = { readonly once: () => AsyncIterable<string>; readonly twice: () => Promise<TextPasses> };
+
 async function openText(
-  text: AsyncIterable<string>,
+  text: Input,
   start: string,
   asked: Exclude<ImportFormat, 'redis'> | undefined,
   options: ImportOptions & Rereading,
 ): Promise<Opened> {
   const format = asked ?? namedFormat(options.path);
   const tableFlag = tableFlagIn(options);
-  const looksLikeJson = /^\s*([{[]|$)/.test(start) && tableFlag === undefined;
+  // `--types` does not make a table of JSON, which has types of its own.
+  const looksLikeJson = /^\s*([{[]|$)/.test(start) && tableFlagIn({ ...options, types: undefined }) === undefined;
   if (format !== 'csv' && format !== 'tsv' && (format !== undefined || looksLikeJson)) {
-    refuseFlag(tableFlag, 'tables', `the format ${format}`);
+    refuseFlag(tableFlag, 'tables', format === undefined ? 'JSON' : `the format ${format}`);
     if (asked !== undefined && asked !== 'json') refuseFlag(rowsFlagIn(options), 'JSON', `the format ${asked}`);
-    return openJson(text, start, format, options);
+    return openJson(text.once(), start, format, options);
   }
   refuseFlag(rowsFlagIn(options), 'JSON', 'a table');
   const delimiter = options.delimiter ?? (format === 'tsv' ? '\t' : undefined);
-  return openTable(text, { ...options, delimiter, quoting: options.quoting ?? (asked === 'csv' ? 'csv' : undefined) });
+  const table = { ...options, delimiter, quoting: options.quoting ?? (asked === 'csv' ? 'csv' : undefined) };
+  return options.types?.isAuto === true ? openTypedTable(await text.twice(), table) : openTable(text.once(), table);
 }

@@ -9,7 +9,7 @@
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
  */
 import { isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../../base/index.js';
-import type { BatchOperation, KeyClient, Settled, WriteOptions } from '../../client/core/index.js';
+import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
 import { pagedWritesOf } from '../../client/routing/index.js';
 import { sourceOf } from './export-text.js';
 import { noMemberExpiries } from './member-expiries.js';
@@ -21,6 +21,7 @@ import {
   bytesOf,
   detached,
   type Groups,
+  type ImportClient,
   type ImportedRecord,
   isBad,
 } from './record.js';
@@ -123,7 +124,7 @@ const sharesAny = (batch: Batch | undefined, uniqueValues: readonly string[]): b
 
 /** Never rejects: an error is returned in `failure`. */
 export async function storeRecords(
-  client: KeyClient,
+  client: ImportClient,
   bucket: string,
   groups: Groups,
   options: StoreOptions,
@@ -150,7 +151,7 @@ class Importer {
   private firstFailedLine = Number.POSITIVE_INFINITY;
 
   constructor(
-    private readonly client: KeyClient,
+    private readonly client: ImportClient,
     private readonly bucket: string,
     private readonly options: StoreOptions,
   ) {
@@ -350,7 +351,8 @@ class Importer {
         );
       const paged = ifAbsent ? undefined : pagedWritesOf(this.client);
       if (paged === undefined) return putMany(records);
-      const singly = (places: readonly number[]) => putMany(places.map((at) => records[at] as ImportedRecord));
+      const singly = (places: readonly number[]) =>
+        putMany(places.map((at) => records[at] as ImportedRecord)) as Promise<Settled<PutResult>[]>;
       return paged.write(this.bucket, { records, options, singly });
     }
     const operations = records.map((record): BatchOperation => ({ op: 'put', ...withOptions(record) }));
@@ -379,7 +381,7 @@ class Importer {
   }
 }
 
-export const withoutKey = (record: ImportedRecord): BadRecord =>
+const withoutKey = (record: ImportedRecord): BadRecord =>
   badRecord(record.line, sourceOf(record), atLine(record.line, 'the key is empty'));
 
 function withLine(line: number, error: unknown): unknown {

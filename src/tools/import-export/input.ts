@@ -45,12 +45,12 @@ const startsWith = (head: Buffer, ...bytes: number[]): boolean =>
 
 /** The magic numbers of file types that an import cannot read, with advice for each. */
 const packed: readonly (readonly [bytes: readonly number[], what: string])[] = [
-  [[0x50, 0x4b, 3, 4], 'a spreadsheet or a zip archive: save it as CSV, or unpack it'],
-  [[0xd0, 0xcf, 0x11, 0xe0], 'an old spreadsheet: save it as CSV'],
-  [[0x28, 0xb5, 0x2f, 0xfd], 'packed with zstd: unpack it with `zstd -d`'],
-  [[0xfd, 0x37, 0x7a, 0x58, 0x5a], 'packed with xz: unpack it with `xz -d`'],
-  [[0x42, 0x5a, 0x68], 'packed with bzip2: unpack it with `bzip2 -d`'],
-  [[...Buffer.from('SQLite format 3')], 'an SQLite database: export its table as CSV'],
+  [[0x50, 0x4b, 3, 4], 'a spreadsheet or a zip archive. Save it as CSV, or extract it'],
+  [[0xd0, 0xcf, 0x11, 0xe0], 'an Excel 97-2003 or other Office file. Save it as CSV'],
+  [[0x28, 0xb5, 0x2f, 0xfd], 'compressed with zstd. Decompress it with `zstd -d`'],
+  [[0xfd, 0x37, 0x7a, 0x58, 0x5a], 'compressed with xz. Decompress it with `xz -d`'],
+  [[0x42, 0x5a, 0x68], 'compressed with bzip2. Decompress it with `bzip2 -d`'],
+  [[...Buffer.from('SQLite format 3')], 'an SQLite database. Export its table as CSV'],
 ];
 
 /** The limit on nested gzip. Each layer has its own buffers, and a gzip file can contain itself. */
@@ -64,7 +64,10 @@ export async function unpacked(
   const found = await peeked(chunks);
   if (startsWith(found.head, 0x1f, 0x8b)) {
     if (layers < maxGzipLayers) return unpacked(gunzipped(found.all), layers + 1);
-    throw new RingraftError('BAD_REQUEST', `the file is packed with gzip more than ${maxGzipLayers} times`);
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `the file is compressed with gzip more than ${maxGzipLayers} times. Decompress it first`,
+    );
   }
   const known = packed.find(([bytes]) => startsWith(found.head, ...bytes));
   if (known !== undefined) throw new RingraftError('BAD_REQUEST', `the file is ${known[1]}`);
@@ -79,7 +82,9 @@ async function* gunzipped(chunks: Chunks): AsyncGenerator<Buffer> {
     yield* source.pipe(gunzip) as AsyncIterable<Buffer>;
   } catch (error) {
     if (error instanceof RingraftError) throw error;
-    throw new RingraftError('BAD_REQUEST', `the file is damaged or not whole: ${messageOf(error)}`, { cause: error });
+    throw new RingraftError('BAD_REQUEST', `the gzip file is damaged or truncated: ${messageOf(error)}`, {
+      cause: error,
+    });
   } finally {
     source.destroy();
   }
@@ -104,10 +109,7 @@ function knownEncoding(name: string): string {
     return new TextDecoder(name.trim()).encoding;
   } catch {
     const some = 'utf-8, utf-16le, windows-1252 (latin1), windows-1251, shift_jis, gb18030';
-    throw new RingraftError(
-      'BAD_REQUEST',
-      `unknown encoding ${JSON.stringify(name)}; known are, among others: ${some}`,
-    );
+    throw new RingraftError('BAD_REQUEST', `unknown encoding ${JSON.stringify(name)}. Common encodings are ${some}`);
   }
 }
 
@@ -159,8 +161,8 @@ async function* fromUtf8(chunks: Chunks): AsyncGenerator<string> {
   const wrong = (bytes: Buffer): RingraftError => {
     const at = firstWrong(bytes);
     const byte = (bytes[at] ?? 0).toString(16).padStart(2, '0');
-    const hint = 'name its encoding, as with --encoding windows-1252';
-    return atLine(line + linesIn(bytes.subarray(0, at)), `the text is not UTF-8 (byte ${byte}): ${hint}`);
+    const hint = 'Specify the encoding, such as --encoding windows-1252';
+    return atLine(line + linesIn(bytes.subarray(0, at)), `the text is not valid UTF-8 (byte ${byte}). ${hint}`);
   };
   for await (const chunk of chunks) {
     const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
@@ -184,7 +186,10 @@ async function* fromOther(chunks: Chunks, encoding: string): AsyncGenerator<stri
     try {
       return chunk === undefined ? decoder.decode() : decoder.decode(chunk, { stream: true });
     } catch {
-      throw atLine(line, `the text from here on is not ${encoding}: name another with --encoding`);
+      throw atLine(
+        line,
+        `the text in or after this line is not valid ${encoding}. Specify another encoding with --encoding`,
+      );
     }
   };
   for await (const chunk of chunks) {

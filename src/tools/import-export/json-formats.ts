@@ -1,6 +1,8 @@
 /** Chooses the reader for a JSON file. */
+import { RingraftError } from '../../base/index.js';
 import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
 import { type ColumnOptions, namesOwnColumns, rowReader } from './fields.js';
+import { isGeoJson, jsonKeyAdvice, longestList } from './json-advice.js';
 import {
   hasKeysOnly,
   isMongoExport,
@@ -12,12 +14,15 @@ import {
 } from './json-kind.js';
 import { readLines, readList, readMap, readSequence, readWrapped, twoLists } from './json-records.js';
 import { endOfObject, hasSecondValue, JsonReader, membersIn } from './json-text.js';
+import type { Advising } from './key-advice.js';
 import { type Frame, inGroups, type Opened, type Parsed, type Reports } from './record.js';
 
 export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
 
 /** `rows` is the field that holds the array of rows; `a.b` means `b` inside `a`. */
-export type JsonOptions = ColumnOptions & Reports & { readonly rows?: string | undefined; readonly fromLine?: number };
+export type JsonOptions = ColumnOptions &
+  Reports &
+  Advising & { readonly rows?: string | undefined; readonly fromLine?: number };
 
 const listFrame: Frame = { opening: '[\n', separator: ',', closing: ']\n' };
 const mapFrame: Frame = { opening: '{\n', separator: ',', closing: '}\n' };
@@ -30,7 +35,8 @@ const wrappedFrame = (path: Path): Frame => ({
 
 /** Reports `--key` and `--value` for a format that has fixed key and value fields. */
 export function noteUnusedColumns(what: string, { key = 'key', value = 'value', note }: JsonOptions): void {
-  if (!namesOwnColumns({ key, value })) note(`--key and --value have no effect: ${what} has no columns`);
+  if (!namesOwnColumns({ key, value }))
+    note(`--key and --value are ignored, because the input has no columns: it is ${what}`);
 }
 
 /**
@@ -58,7 +64,7 @@ function kindOf(head: string, format: JsonFormat | undefined, { rows, key }: Jso
 
 function withMongoKey(head: string, format: JsonFormat | undefined, options: JsonOptions): JsonOptions {
   if ((options.key ?? options.rows) !== undefined || format === 'map' || !isMongoExport(head)) return options;
-  options.note('the keys are the field _id; --key names another');
+  options.note('the keys come from field _id. Use --key to choose another field');
   return { ...options, key: '_id' };
 }
 
@@ -66,9 +72,33 @@ function withMongoKey(head: string, format: JsonFormat | undefined, options: Jso
  * Suggests `--rows` if the file's only object was taken for a row but contains an array of rows. That happens if a
  * wrapper object has a field named like the key column, such as a request id.
  */
-function noteInnerRows(head: string, { key, note }: JsonOptions): void {
-  const [path] = hasSecondValue(head) ? [] : pathsOfRows(membersIn(head), key);
-  if (path !== undefined) note(`the outer object is the row; --rows ${path.join('.')} imports the list inside it`);
+function noteInnerRows(head: string, options: JsonOptions): void {
+  if (hasSecondValue(head)) return;
+  const [path] = isGeoJson(head) ? [['features']] : pathsOfRows(membersIn(head), options.key);
+  if (path === undefined) return;
+  const advice = jsonKeyAdvice(head, path, options);
+  options.note(`the outer object was read as one row, but its list ${path.join('.')} may hold the rows. ${advice}`);
+}
+
+/**
+ * Suggests `--rows` and `--key` for an object that is read as a map, if it seems to wrap a list of rows. GeoJSON always
+ * does, so it is refused unless a format is given.
+ */
+function adviseOnList(
+  head: string,
+  format: JsonFormat | undefined,
+  listName: string | undefined,
+  options: JsonOptions,
+): void {
+  const list = longestList(head);
+  if (list === undefined || format === 'map' || (options.key ?? options.value) !== undefined) return;
+  const advice = jsonKeyAdvice(head, list.path, options);
+  if (format === undefined && isGeoJson(head)) {
+    throw new RingraftError('BAD_REQUEST', `--key is required to import the features of a GeoJSON file. ${advice}`);
+  }
+  if (listName === undefined && 2 * list.text.length < head.length) return;
+  const name = JSON.stringify(list.path.join('.'));
+  options.note(`without --key, the list ${name} is stored inside one value instead of as rows. ${advice}`);
 }
 
 /** `head` is the start of `text`. */
@@ -79,8 +109,10 @@ export function openJson(
   given: JsonOptions,
 ): Opened {
   const isWholeExport = namesOwnColumns(given) && isOwnExport(head);
-  const options = isWholeExport ? { ...given, key: undefined, value: undefined } : withMongoKey(head, format, given);
-  const kind = kindOf(head, format, options);
+  const chosen = isWholeExport ? { ...given, key: undefined, value: undefined } : withMongoKey(head, format, given);
+  const kind = kindOf(head, format, chosen);
+  const rowsPath = (kind.type === 'wrapped' && kind.paths[0]) || [];
+  const options = { ...chosen, keyAdvice: () => jsonKeyAdvice(head, rowsPath, chosen) };
   if (kind.type === 'lines' || kind.type === 'sequence') noteInnerRows(head, options);
   // The rejects file is NDJSON, unless an import with the same options would misread that.
   const rowsFrame = format === 'json' ? listFrame : undefined;
@@ -98,23 +130,24 @@ export function openJson(
     case 'list':
       return opened('a list in JSON', readList(json, rowReader(options)), rowsFrame);
     case 'consul':
-      noteUnusedColumns('an export of Consul', options);
+      noteUnusedColumns('a Consul export', options);
       return opened('an export of Consul', readConsul(json, options), listFrame);
     case 'etcd':
-      noteUnusedColumns('an answer of etcd', options);
-      if (hasKeysOnly(head)) options.note('the first keys have no values, as after --keys-only: they are stored empty');
+      noteUnusedColumns('an etcd export', options);
+      if (hasKeysOnly(head))
+        options.note(
+          'the first keys have no values, and are stored with empty ones. If etcdctl ran with --keys-only, export again without it',
+        );
       return opened('an answer of etcd', readEtcd(json, options), etcdFrame);
     case 'wrapped': {
       const [path = [], rival] = kind.paths;
-      if (rival !== undefined) throw twoLists(1, [path, rival]);
+      if (rival !== undefined) throw twoLists(1, path, rival, options);
       const isGuessed = options.rows === undefined;
       const records = readWrapped(json, rowReader(options), { ...options, path, isGuessed });
       return opened(`a list in ${path.join('.')} of JSON`, records, isGuessed ? rowsFrame : wrappedFrame(path));
     }
     case 'map': {
-      if (kind.listName !== undefined) {
-        options.note(`the list ${JSON.stringify(kind.listName)} is one value; with --key each of its objects is a row`);
-      }
+      adviseOnList(head, format, kind.listName, options);
       const asMembers = format !== undefined || options.key !== undefined || options.value !== undefined;
       return opened('an object in JSON', readMap(json, options, asMembers), asMembers ? mapFrame : undefined);
     }

@@ -4,7 +4,18 @@ import { type ColumnOptions, chosenColumns, decoded, type Row, type RowReader } 
 import { linesOf } from './input.js';
 import { type Path, pathsOfRows } from './json-kind.js';
 import { depthOf, type JsonPiece, type JsonReader, membersIn, onOneLine, rawFields, textFields } from './json-text.js';
-import { atLine, badRecord, maxDepth, maxSourceLength, type Parsed, type Reports, tooDeep, tooLong } from './record.js';
+import { type Advising, toRun } from './key-advice.js';
+import {
+  atLine,
+  badRecord,
+  maxDepth,
+  maxSourceLength,
+  type Parsed,
+  type Reports,
+  tooDeep,
+  tooLong,
+  withAdvice,
+} from './record.js';
 
 function parsed({ text, line }: JsonPiece): unknown {
   // Parsing very deeply nested JSON can crash the process.
@@ -12,7 +23,7 @@ function parsed({ text, line }: JsonPiece): unknown {
   try {
     return JSON.parse(text);
   } catch (cause) {
-    throw atLine(line, `not JSON: ${messageOf(cause)}`);
+    throw atLine(line, `invalid JSON: ${messageOf(cause)}`);
   }
 }
 
@@ -33,7 +44,7 @@ class JsonRow implements Row {
     this.line = piece.line;
     this.source = piece.text;
     if (typeof fields !== 'object' || fields === null || Array.isArray(fields)) {
-      throw atLine(piece.line, 'not a JSON object');
+      throw atLine(piece.line, 'a record must be a JSON object');
     }
     this.fields = fields as Row['fields'];
     if (texts !== undefined && !isRepeated) return;
@@ -81,7 +92,7 @@ function asideText(piece: JsonPiece): string {
 const isBlankText = (text: string): boolean => !/\S/.test(text);
 
 const lineTooLong = (line: number): RingraftError =>
-  tooLong(line, ` If so, --from-line ${line + 1} begins after this line`);
+  tooLong(line, `, or use --from-line ${line + 1} to start after this line`);
 
 export async function* readLines(
   text: AsyncIterable<string>,
@@ -117,7 +128,10 @@ export async function* elementsOf(json: JsonReader): AsyncGenerator<JsonPiece> {
 
 export async function expectEnd(json: JsonReader): Promise<void> {
   if ((await json.peek()) === undefined) return;
-  throw atLine(json.line, 'not JSON: there is more behind the end. If that is a second document, import it by itself');
+  throw atLine(
+    json.line,
+    'invalid JSON: more text follows the end of the document. If it is a second document, import it separately',
+  );
 }
 
 export async function* readList(json: JsonReader, read: RowReader): AsyncGenerator<Parsed> {
@@ -133,7 +147,7 @@ export async function* membersOf(
   for (;;) {
     const name = await json.value();
     const text = parsed(name);
-    if (typeof text !== 'string') throw atLine(name.line, 'not JSON: a name is text');
+    if (typeof text !== 'string') throw atLine(name.line, 'invalid JSON: the name of a field must be a string');
     await json.expect(':');
     yield [text, name.text, name.line];
     if (await json.takes('}')) return;
@@ -141,18 +155,19 @@ export async function* membersOf(
   }
 }
 
-export const twoLists = (line: number, paths: readonly Path[]): RingraftError =>
-  atLine(
-    line,
-    `rows stand in ${paths.map((path) => path.join('.')).join(' and in ')}: say which to import with --rows`,
-  );
+export function twoLists(line: number, first: Path, second: Path, advising: Advising): RingraftError {
+  const [rows, others] = [first.join('.'), second.join('.')];
+  const error = atLine(line, `both ${rows} and ${others} hold rows, so --rows is required`);
+  return withAdvice(error, `. To import ${rows}${toRun(advising, { rows })}`);
+}
 
-export type Wrapping = Reports & {
-  readonly path: Path;
-  /** Whether the path was detected rather than given with `--rows`. A second array of rows is then an error. */
-  readonly isGuessed: boolean;
-  readonly key?: string | undefined;
-};
+export type Wrapping = Reports &
+  Advising & {
+    readonly path: Path;
+    /** Whether the path was detected rather than given with `--rows`. A second array of rows is then an error. */
+    readonly isGuessed: boolean;
+    readonly key?: string | undefined;
+  };
 
 const maxShownMembers = 10;
 
@@ -179,17 +194,17 @@ export async function* readWrapped(json: JsonReader, read: RowReader, wrapping: 
       const above = path.slice(0, depth);
       const { text } = await json.value();
       const [rival] = isGuessed ? pathsOfRows([[name, text]], key) : [];
-      if (rival !== undefined) throw twoLists(line, [path, [...above, ...rival]]);
+      if (rival !== undefined) throw twoLists(line, path, [...above, ...rival], wrapping);
       if (passed.length < maxShownMembers) passed.push(name);
       if (others.size <= maxShownMembers) others.add([...above, name].join('.'));
     }
-    if (!isFound) throw atLine(json.line, `no rows: ${unknownName('field', wanted, passed)}`);
+    if (!isFound) throw atLine(json.line, `cannot find the list of rows: ${unknownName('field', wanted, passed)}`);
   }
   do yield* below(0);
   while ((await json.peek()) === '{');
   await expectEnd(json);
   const names = [...others].map((name, at) => (at < maxShownMembers ? JSON.stringify(name) : 'and more'));
-  if (names.length > 0) note(`not rows: what stands beside ${path.join('.')}, in ${names.join(', ')}`);
+  if (names.length > 0) note(`read the rows in ${path.join('.')}, and skipped the other fields: ${names.join(', ')}`);
 }
 
 /**

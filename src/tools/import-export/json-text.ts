@@ -209,7 +209,7 @@ export class JsonReader {
       while (window.at + length >= window.text.length) {
         if (await this.more()) continue;
         if (depth === 0 && !isString && length > 0) return this.take(length, line);
-        throw atLine(line, 'the file ends in the middle of what begins here');
+        throw atLine(line, 'the file is truncated: it ends inside the JSON value that begins here');
       }
       const code = window.text.charCodeAt(window.at + length);
       if (isString) {
@@ -231,7 +231,10 @@ export class JsonReader {
   async expect(character: string): Promise<void> {
     if (await this.takes(character)) return;
     const found = await this.peek();
-    throw atLine(this.line, `not JSON: ${found === undefined ? 'the file ends' : found} where ${character} belongs`);
+    throw atLine(
+      this.line,
+      `invalid JSON: expected '${character}', but found ${found === undefined ? 'the end of the file' : `'${found}'`}`,
+    );
   }
 
   async close(): Promise<void> {

@@ -47,8 +47,9 @@ export function expiriesIn(
 ): Pick<ImportedRecord, 'expiresAtMs' | 'memberExpiries'> {
   const last = isRecord(given) ? lastOfMap(given, parsedJson(value)) : lastOf(given ?? Number.NaN, parsedJson(value));
   if (Number.isNaN(last)) {
-    const wanted = 'a list with a time or null for each member of the value, or an object with times of its fields';
-    throw atLine(line, `expiresAtMs is a whole number of milliseconds, ${wanted}`);
+    const wanted =
+      'a list with a time or null for each member of a set, or an object with the times of the fields of a map';
+    throw atLine(line, `expiresAtMs must be a time in milliseconds since 1970, ${wanted}`);
   }
   return { expiresAtMs: last === never ? undefined : last, memberExpiries: given as MemberExpiries };
 }
@@ -56,5 +57,5 @@ export function expiriesIn(
 export const noMemberExpiries = (bucket: string): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
-    `the members or fields of the key expire at different times, and bucket ${bucket} is no leaderless bucket of sets or maps`,
+    `the members or fields of the key expire at different times, which bucket ${bucket} cannot store. Import into a leaderless bucket of sets or maps`,
   );

@@ -13,12 +13,12 @@ import {
 import {
   type BatchOperation,
   type Change,
-  type KeyClient,
   maxEditItems,
   type Settled,
   type WriteOptions,
 } from '../../client/core/index.js';
 import { parsedJson } from './member-expiries.js';
+import type { ImportClient } from './record.js';
 
 /** The CRDT types. Buckets of the other merge kinds store plain bytes. */
 export const mergedKinds = ['counter', 'set', 'flag', 'map'] as const;
@@ -44,14 +44,14 @@ type Shape = {
 };
 
 const shapes: Readonly<Record<MergedKind, Shape>> = {
-  counter: { what: 'a whole number', is: isNumber, hasNumbers: true },
-  set: { what: 'a JSON list of texts', is: Array.isArray },
+  counter: { what: 'an integer', is: isNumber, hasNumbers: true },
+  set: { what: 'a JSON list of strings', is: Array.isArray },
   flag: { what: 'true or false', is: (value) => typeof value === 'boolean' },
   map: { what: 'a JSON object', is: isObject, hasNumbers: true },
 };
 
 function unfit(what: string, wanted: string): never {
-  throw new RingraftError('BAD_REQUEST', `${what} is ${wanted}`);
+  throw new RingraftError('BAD_REQUEST', `${what} must be ${wanted}`);
 }
 
 /**
@@ -71,7 +71,7 @@ function additions(value: readonly unknown[], times: SetExpiries | undefined, no
     groups.set(time, (groups.get(time) ?? new Set()).add(member));
   }
   return [...groups].flatMap(([time, group]) => {
-    const members = [...group].map((each) => bytesOfShown(each) ?? unfit('a member', 'text'));
+    const members = [...group].map((each) => bytesOfShown(each) ?? unfit('a member of a set', 'a string'));
     const life = ttlOf(time, nowMs);
     return Array.from(
       { length: life === undefined ? 0 : Math.ceil(members.length / maxEditItems) },
@@ -91,7 +91,13 @@ function changesFor(value: unknown, now: unknown, times: SetExpiries | undefined
   if (life === undefined) return [];
   if (isNumber(value)) return [{ op: 'incr', by: value - (isNumber(now) ? now : 0), ...life }];
   if (typeof value === 'boolean') return [value ? { op: 'enable', ...life } : { op: 'disable' }];
-  return [{ op: 'put', value: bytesOfShown(value) ?? unfit('a field', 'text, a number, a list or true'), ...life }];
+  return [
+    {
+      op: 'put',
+      value: bytesOfShown(value) ?? unfit('a field of a map', 'a string, an integer, a list or a boolean'),
+      ...life,
+    },
+  ];
 }
 
 function changesOf(value: unknown, now: unknown, { expiries }: MergedRecord): readonly Change[] {
@@ -138,7 +144,7 @@ export class MergedStoring {
   private takesEdits = true;
 
   constructor(
-    private readonly client: Pick<KeyClient, 'get' | 'batch'>,
+    private readonly client: Pick<ImportClient, 'get' | 'batch'>,
     private readonly bucket: string,
     private readonly kind: MergedKind,
     private readonly timeoutMs: number,
@@ -149,7 +155,8 @@ export class MergedStoring {
     try {
       const value = parsedJson(record.value);
       const { what, is, hasNumbers = false } = shapes[this.kind];
-      if (!is(value)) unfit(`a ${this.kind}`, `${what}, not ${record.value.toString().slice(0, 40)}`);
+      if (!is(value))
+        unfit(`a value in a bucket of ${this.kind}s`, `${what}, not ${record.value.toString().slice(0, 40)}`);
       const now = hasNumbers
         ? await this.client.get(this.bucket, record.key, { timeoutMs: this.timeoutMs })
         : undefined;

@@ -68,8 +68,10 @@ export class Spool implements Passes {
       }
       await this.file.appendFile(chunk);
     } catch (cause) {
-      const message = `cannot keep the piped input in ${this.directory} while it is verified: ${messageOf(cause)}`;
-      throw new RingraftError('BAD_REQUEST', `${message}. Set TMPDIR, or import it from a file`, { cause });
+      const message = `cannot buffer the piped input in ${this.directory}: ${messageOf(cause)}`;
+      throw new RingraftError('BAD_REQUEST', `${message}. Set TMPDIR to another directory, or import from a file`, {
+        cause,
+      });
     }
   }
 }

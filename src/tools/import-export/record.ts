@@ -1,5 +1,6 @@
 /** The record types of an import, with its size limits and parse errors. */
 import { type MemberExpiries, RingraftError } from '../../base/index.js';
+import type { BatchOperation, Key, ReadOptions, Settled, WriteOptions } from '../../client/core/index.js';
 
 export type ImportedRecord = {
   readonly key: Buffer;
@@ -54,6 +55,14 @@ export type Reports = {
   readonly onLeftOut?: (reason: string, rows: number) => void;
 };
 
+/** What an import needs of a client. */
+export type ImportClient = {
+  get(bucket: string, key: Key, options: ReadOptions): Promise<{ readonly value: Buffer } | undefined>;
+  lookUp(bucket: string, key: Key, options: ReadOptions): Promise<{ readonly context?: string | undefined }>;
+  putMany(bucket: string, pairs: readonly (readonly [Key, Key])[], options?: WriteOptions): Promise<Settled<unknown>[]>;
+  batch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<unknown>[]>;
+};
+
 export const isBad = (parsed: Parsed): parsed is BadRecord => 'error' in parsed;
 
 /** The maximum length of a record's text. It exceeds the longest key and value with every byte escaped as `\u0000`. */
@@ -68,6 +77,9 @@ const maxMessageLength = 2000;
 /** A copy that shares no memory with a longer string. V8 keeps the whole of a string alive for each slice of it. */
 export const detached = (text: string): string => Buffer.from(text, 'utf16le').toString('utf16le');
 
+/** The start of a text from the file, in quotation marks. */
+export const quoted = (text: string): string => JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}...` : text);
+
 /** Cuts out the middle of a long message, because the end often says what to do. */
 const shortened = (what: string): string =>
   what.length <= maxMessageLength
@@ -77,10 +89,20 @@ const shortened = (what: string): string =>
 export const atLine = (line: number, what: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `line ${line}: ${shortened(what)}`, { fields: { line } });
 
-export const tooLong = (line: number, advice = ''): RingraftError =>
-  atLine(line, `longer than any record can be (${maxSourceWords}): does the file have line ends?${advice}`);
+/** Appends advice to the message of an error. It is not shortened, because it may end in a command. `option` names an option that the advice asks for. */
+export const withAdvice = ({ code, message, fields }: RingraftError, advice: string, option?: string): RingraftError =>
+  new RingraftError(code, `${message}${message.endsWith('?') ? advice.replace(/^\./, '') : advice}`, {
+    fields: { ...fields, ...(option && { option }) },
+  });
 
-export const tooDeep = (line: number): RingraftError => atLine(line, `brackets are nested more than ${maxDepth} deep`);
+export const tooLong = (line: number, advice = ''): RingraftError =>
+  atLine(
+    line,
+    `the record is longer than the maximum of ${maxSourceWords}. Check that the file has line breaks${advice}`,
+  );
+
+export const tooDeep = (line: number): RingraftError =>
+  atLine(line, `the JSON is nested more than ${maxDepth} levels deep`);
 
 /** Wraps a `RingraftError` as a bad record. Rethrows any other error. */
 export function badRecord(line: number, source: string, error: unknown): BadRecord {

@@ -12,7 +12,7 @@ const howToDump =
   'If the server is gone, start `redis-server --appendonly yes` on a copy of its data directory first';
 
 export const appendOnlyRefusal = (what: string): RingraftError =>
-  new RingraftError('BAD_REQUEST', `this is ${what}. kvctl does not replay commands of Redis. ${howToDump}`);
+  new RingraftError('BAD_REQUEST', `cannot import ${what}. kvctl does not replay Redis commands. ${howToDump}`);
 
 /**
  * Tests only the first byte, because a crash may have truncated the command. A line with `#` is an annotation, such as
@@ -27,7 +27,7 @@ const maxHeadBytes = 4096;
 /** Throws if the content is a log of commands or a manifest. */
 export function refuseAppendOnlyContent(head: Buffer): void {
   const text = head.toString('latin1', 0, maxHeadBytes);
-  if (commandLog.test(text)) throw appendOnlyRefusal('an append-only file, or other commands in the protocol of Redis');
+  if (commandLog.test(text)) throw appendOnlyRefusal('an append-only file, or another file of Redis commands');
   if (manifest.test(text)) throw appendOnlyRefusal('the manifest of a multi-part append-only file');
 }
 
@@ -50,6 +50,7 @@ export async function refuseAppendOnlyPath(path: string | undefined): Promise<vo
     const [, itsStem, itsKind] = partName.exec(name) ?? [];
     if (itsStem !== stem || itsKind !== 'incr.aof') continue;
     const found = await stat(join(dirname(file), name)).catch(() => undefined);
-    if (found?.size !== 0) throw appendOnlyRefusal(`the base of an append-only file, and ${name} has later commands`);
+    if (found?.size !== 0)
+      throw appendOnlyRefusal(`the base of an append-only file, because ${name} has later commands`);
   }
 }

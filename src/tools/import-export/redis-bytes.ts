@@ -4,7 +4,7 @@ import type { ByteSource } from './byte-source.js';
 import { maxSourceLength } from './record.js';
 
 export const damaged = (what: string): RingraftError =>
-  new RingraftError('BAD_REQUEST', `the Redis file is damaged, or of a newer Redis: ${what}`);
+  new RingraftError('BAD_REQUEST', `the Redis dump is damaged, or comes from an unsupported Redis version: ${what}`);
 
 /** If `fullLength` is set, `bytes` is only the start of the string. */
 export type RedisString = { readonly bytes: Buffer; readonly fullLength?: number };
@@ -25,12 +25,12 @@ export class RedisBytes {
     if (kind === 3) return { length: first & 0x3f, isPacked: true };
     if (first === 0x80) return { length: (await this.take(4)).readUInt32BE(), isPacked: false };
     if (first === 0x81) return { length: Number((await this.take(8)).readBigUInt64BE()), isPacked: false };
-    throw damaged(`no length begins with ${first}`);
+    throw damaged(`invalid length prefix ${first}`);
   }
 
   async length(): Promise<number> {
     const { length, isPacked } = await this.lengthOrPacking();
-    if (isPacked) throw damaged('there is a text where a length belongs');
+    if (isPacked) throw damaged('expected a length, but found a string');
     return length;
   }
 
@@ -49,16 +49,16 @@ export class RedisBytes {
     if (length === 0) return { bytes: Buffer.from(String((await this.take(1)).readInt8())) };
     if (length === 1) return { bytes: Buffer.from(String((await this.take(2)).readInt16LE())) };
     if (length === 2) return { bytes: Buffer.from(String((await this.take(4)).readInt32LE())) };
-    if (length !== 3) throw damaged(`no text is packed like ${length}`);
+    if (length !== 3) throw damaged(`unknown string encoding ${length}`);
     const packedBytes = await this.length();
     const bytes = await this.length();
-    if (bytes > maxRedisStringBytes) throw damaged(`a text of ${bytes} bytes`);
+    if (bytes > maxRedisStringBytes) throw damaged(`invalid string length ${bytes}`);
     // In the worst case LZF uses one control byte per data byte, so twice `headBytes` are read.
     if (bytes > maxSourceLength) {
       const start = await this.startOf(packedBytes, 2 * headBytes + maxLzfRunBytes);
       return { bytes: unpackedLzf(start, headBytes, true), fullLength: bytes };
     }
-    if (packedBytes > 2 * bytes) throw damaged('a packed text does not unpack');
+    if (packedBytes > 2 * bytes) throw damaged('a compressed string is invalid');
     return { bytes: unpackedLzf(await this.take(packedBytes), bytes) };
   }
 
@@ -108,11 +108,11 @@ function unpackedLzf(packed: Buffer, length: number, isHead = false): Buffer {
     let count = (control >> 5) + 2;
     if (count === 9) count += packed[from++] as number;
     let back = to - ((control & 31) << 8) - (packed[from++] as number) - 1;
-    if (back < 0 || to + count > bytes.length) throw damaged('a packed text does not unpack');
+    if (back < 0 || to + count > bytes.length) throw damaged('a compressed string is invalid');
     // A back reference may overlap its own output, so it is copied byte by byte.
     for (; count > 0; count--) bytes[to++] = bytes[back++] as number;
   }
-  if (to < length) throw damaged('a packed text does not unpack');
+  if (to < length) throw damaged('a compressed string is invalid');
   return isHead ? bytes.subarray(0, length) : bytes;
 }
 

@@ -92,7 +92,7 @@ export class Dump {
   }
 
   private unknown(what: string): RingraftError {
-    return damaged(`${what} (file version ${this.version}${this.dialect === 'Valkey' ? ' of Valkey' : ''})`);
+    return damaged(`unknown ${what} (file version ${this.version}${this.dialect === 'Valkey' ? ' of Valkey' : ''})`);
   }
 
   private async readKey(type: number): Promise<DumpKey> {
@@ -106,7 +106,7 @@ export class Dump {
       return { database, key, keyBytes, type: 'string', value: fullLength ?? bytes, expiresAtMs };
     }
     const other = otherTypes[this.dialect][type];
-    if (other === undefined) throw this.unknown(`a value of type ${type}`);
+    if (other === undefined) throw this.unknown(`value type ${type}`);
     const [name, skip] = other;
     const { bytes: key, fullLength: keyBytes } = await rdb.string(keyHeadBytes);
     await skip(rdb, this.templates);
@@ -145,7 +145,7 @@ export class Dump {
         return this.dialect === 'Redis' ? this.skipKeyMetadata() : this.skipSlotImport();
       default:
         if (opcode === Opcode.HashTemplate && this.dialect === 'Redis') return this.readHashTemplate();
-        throw this.unknown(`a record with opcode ${opcode}`);
+        throw this.unknown(`opcode ${opcode}`);
     }
   }
 
@@ -187,8 +187,8 @@ export class Dump {
       const piece = await this.bytes.takeUpTo(endPieceBytes);
       if (piece.length === 0) return;
       if (harmlessEnd.test(piece.toString('latin1'))) continue;
-      if (beginsWithCommand(piece)) throw appendOnlyRefusal('an append-only file: commands follow its snapshot');
-      throw new RingraftError('BAD_REQUEST', 'more data follows the end of the Redis dump: import one dump at a time');
+      if (beginsWithCommand(piece)) throw appendOnlyRefusal('an append-only file with commands after its snapshot');
+      throw new RingraftError('BAD_REQUEST', 'more data follows the end of the Redis dump. Import one dump at a time');
     }
   }
 }

@@ -33,8 +33,8 @@ const compressedDump = Buffer.of(...Buffer.from('VCS'), 1);
 export function isRedisFile(head: Buffer): boolean {
   refuseAppendOnlyContent(head);
   if (!head.subarray(0, compressedDump.length).equals(compressedDump)) return isDump(head);
-  const advice = 'save it again after `CONFIG SET rdbcompression no`';
-  throw new RingraftError('BAD_REQUEST', `the file is a dump that Valkey compressed as a whole: ${advice}`);
+  const advice = 'Save it again after `CONFIG SET rdbcompression no`';
+  throw new RingraftError('BAD_REQUEST', `cannot import a dump that Valkey compressed as a whole. ${advice}`);
 }
 
 const keysBetweenPauses = 10_000;
@@ -61,7 +61,7 @@ function oversized({ key, keyBytes, value }: DumpKey, line: number): BadRecord {
   const valueBytes = typeof value === 'number' ? value : value?.length;
   const what = keyBytes === undefined ? `a value of ${valueBytes}` : `a key of ${keyBytes}`;
   const name = isUtf8(key) ? { key: key.toString() } : { keyB64: key.toString('base64') };
-  const error = atLine(line, `${what} bytes is longer than any record can be (${maxSourceWords})`);
+  const error = atLine(line, `${what} bytes exceeds the maximum record size of ${maxSourceWords}`);
   return { key, line, error, source: JSON.stringify({ ...name, keyBytes, valueBytes }) };
 }
 
@@ -92,8 +92,8 @@ async function* strings(dump: Dump, options: RedisOptions): AsyncGenerator<Parse
     await file?.abandon();
   }
   for (const text of leftOut.notes()) note(text);
-  if (dump.functionLibraries > 0) note(`left out: the function libraries (${dump.functionLibraries})`);
+  if (dump.functionLibraries > 0) note(`skipped the dump's function libraries (${dump.functionLibraries})`);
   if (dump.isAppendOnlyBase) {
-    note('this is the base of an append-only file: it has no write that came after the last rewrite of that file');
+    note('this is the base of an append-only file, so it lacks all writes since that file was last rewritten');
   }
 }

@@ -6,7 +6,7 @@ import { isUtf8 } from 'node:buffer';
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { RingraftError } from '../../base/index.js';
-import { formatCount } from '../../base/text/index.js';
+import { counted, formatCount } from '../../base/text/index.js';
 import { inOneLine } from '../terminal/index.js';
 import type { Output } from './atomic-file.js';
 import { unpacked } from './input.js';
@@ -37,7 +37,7 @@ export async function refuseToOverwrite(path: string): Promise<void> {
   if (start !== undefined && (start.head.length === 0 || firstListed.test(start.head.toString('latin1')))) return;
   throw new RingraftError(
     'BAD_REQUEST',
-    `--redis-left-out would overwrite ${path}, which is no such list: name a new file`,
+    `--redis-left-out would overwrite ${path}, which has other content. Choose a new file`,
   );
 }
 
@@ -72,7 +72,7 @@ export class LeftOut {
     return [...this.byReason].map(([why, { count, names }]) => {
       const hint = this.file === undefined ? ' (--redis-left-out FILE lists all)' : '';
       const more = count > names.length ? ` and ${formatCount(count - names.length)} more${hint}` : '';
-      return `left out: ${count} of ${why}\n  ${names.join(', ')}${more}`;
+      return `skipped ${counted(count, 'key')} of ${why}\n  ${names.join(', ')}${more}`;
     });
   }
 }

@@ -65,7 +65,7 @@ const array: Skip = async (rdb) => {
     const tag = await rdb.length();
     if (tag === 0 || tag === 3) await rdb.skipString();
     else if (tag === 1 || tag === 2) await rdb.skip(8);
-    else throw damaged(`an array has an element of kind ${tag}`);
+    else throw damaged(`an array has an element of unknown type ${tag}`);
   }
 };
 
@@ -85,7 +85,7 @@ export async function skipModuleParts(rdb: RedisBytes): Promise<void> {
     else if (kind === 3) await rdb.skip(4);
     else if (kind === 4) await rdb.skip(8);
     else if (kind === 5) await rdb.skipString();
-    else throw damaged(`a module's value has a part of kind ${kind}`);
+    else throw damaged(`a module's value has a part of unknown type ${kind}`);
   }
 }
 

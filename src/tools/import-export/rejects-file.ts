@@ -75,21 +75,23 @@ export class RejectsFile {
     const reasons = [...this.reasons, ...(more === 0 ? [] : [`and ${formatCount(more)} more`])];
     const options = this.source.optionsToRepeat?.();
     const how = options === undefined ? '' : ` (import it with ${options})`;
-    err.write(`${counted(this.count, 'record')} put aside in ${writtenPath}${how}:\n  ${reasons.join('\n  ')}\n`);
+    err.write(
+      `${counted(this.count, 'record')} rejected and written to ${writtenPath}${how}:\n  ${reasons.join('\n  ')}\n`,
+    );
   }
 
   /** Returns the path that holds the records. */
   private async moveIntoPlace(err: Io['err'], { hasStoredAll, isIdle }: Ending): Promise<string> {
     const existing = this.existing;
     if (existing === undefined) return this.path;
-    const purpose = '--skip-errors names the file that wrong records are written to';
+    const purpose = '--skip-errors names the output file for invalid records';
     if (isIdle || (this.isInput && !hasStoredAll)) {
       if (this.count === 0) await rm(existing.partialPath);
-      err.write(`${this.path} is as it was: ${purpose}\n`);
+      err.write(`${this.path} was not changed (${purpose})\n`);
       return existing.partialPath;
     }
     const backup = await existing.replace();
-    if (backup !== undefined) err.write(`the earlier content of ${this.path} is now in ${backup}: ${purpose}\n`);
+    if (backup !== undefined) err.write(`the previous content of ${this.path} was moved to ${backup} (${purpose})\n`);
     return this.path;
   }
 

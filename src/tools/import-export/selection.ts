@@ -64,7 +64,9 @@ export async function* whole(groups: Groups, note: (text: string) => void): Asyn
     const total = /end (\d+)/.exec(mark)?.[1];
     if (total === undefined) return;
     if (Number(total) !== count) {
-      note(`the export had ${counted(Number(total), 'record')}, and the file holds ${formatCount(count)}`);
+      note(
+        `the export wrote ${counted(Number(total), 'record')}, but the file has ${formatCount(count)}: it was changed afterwards`,
+      );
     }
     [isOpen, count] = [false, 0];
   };
@@ -77,6 +79,6 @@ export async function* whole(groups: Groups, note: (text: string) => void): Asyn
   }
   if (isOpen) cutAfter ??= count;
   if (cutAfter === undefined) return;
-  const message = `the file is the beginning of an export: after ${counted(cutAfter, 'record')} the rest is missing`;
+  const message = `the export is truncated after ${counted(cutAfter, 'record')}. Copy or export the file again`;
   throw new RingraftError('BAD_REQUEST', message);
 }

@@ -4,8 +4,8 @@
  * other, and a repeated import leaves the same values.
  */
 import { bytesOfShown, RingraftError, shownBytes } from '../../base/index.js';
-import type { BatchOperation, KeyClient, Settled, WriteOptions } from '../../client/core/index.js';
-import { atLine } from './record.js';
+import type { BatchOperation, Settled, WriteOptions } from '../../client/core/index.js';
+import { atLine, type ImportClient } from './record.js';
 
 export function siblingsText(siblings: readonly Buffer[], mayBeText: (text: string) => boolean): string {
   const shown = (bytes: Buffer) =>
@@ -35,9 +35,9 @@ export function siblingsIn(text: string, value: Buffer, line: number): readonly 
   }
   const values = Array.isArray(list) ? list.map(exactBytes) : [undefined];
   if (!values.every((each) => each !== undefined)) {
-    throw atLine(line, '"siblings" is a JSON list of texts, or of {"base64":"..."}');
+    throw atLine(line, '"siblings" must be a JSON list of strings or of {"base64":"..."}');
   }
-  if (!values.some((each) => each.equals(value))) throw atLine(line, '"siblings" does not have the value');
+  if (!values.some((each) => each.equals(value))) throw atLine(line, '"siblings" must include the record\'s "value"');
   return values.length > 1 ? values : undefined;
 }
 
@@ -49,7 +49,7 @@ export type SiblingsRecord = {
 
 /** Returns the outcome of the first write that failed, or success. */
 export async function storeSiblings(
-  client: Pick<KeyClient, 'lookUp' | 'batch'>,
+  client: Pick<ImportClient, 'lookUp' | 'batch'>,
   bucket: string,
   { key, siblings, options }: SiblingsRecord,
   timeoutMs: number,
@@ -71,5 +71,5 @@ export async function storeSiblings(
 export const siblingsNotSupported = (bucket: string, { length }: readonly Buffer[]): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
-    `the key has ${length} values side by side, and one in bucket ${bucket}: leaderless buckets that merge siblings hold them all`,
+    `the key has ${length} siblings, but bucket ${bucket} holds one value per key. Import into a bucket created with --mode leaderless --merge siblings`,
   );

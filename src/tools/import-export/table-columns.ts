@@ -3,14 +3,29 @@
  *
  * Invariant: a missing cell is not invented, and a cell that has no column is not dropped.
  */
-import { messageOf, RingraftError } from '../../base/index.js';
+import { messageOf, RingraftError, unknownName } from '../../base/index.js';
+import { type ColumnType, cellAsJson } from './column-types.js';
 import { exportHeadings, withBareFormulas } from './export-text.js';
 import { type ColumnOptions, namesOwnColumns, type Row, type RowReader, rowReader } from './fields.js';
+import type { Advising } from './key-advice.js';
 import { atLine, type ImportedRecord, type Reports } from './record.js';
-import { hasWantedColumns, indexOfColumn, isPosition, type Layout } from './table-layout.js';
+import { tableKeyAdvice } from './table-advice.js';
+import { hasWantedColumns, indexOfColumn, isPosition, type Layout, type TableOptions } from './table-layout.js';
 import { maxCells } from './table-rows.js';
+import { columnList, TableSurvey, typeItem } from './table-survey.js';
 
 type Cells = readonly (string | null)[];
+
+export type TableColumnOptions = ColumnOptions &
+  TableOptions &
+  Reports &
+  Advising & {
+    /** The result of the first pass of `--types auto`, by the index of the column. */
+    readonly detectedTypes?: ReadonlyMap<number, ColumnType> | undefined;
+  };
+
+/** Without `--types`, this many rows are examined for numbers that are stored as text. */
+const maxSurveyedRows = 1000;
 
 /** Key, value and encoding. An exported row with fewer cells was truncated. */
 const minExportCells = 3;
@@ -35,16 +50,17 @@ class TableRow implements Row {
     readonly fields: Readonly<Record<string, string | null | undefined>>,
     readonly line: number,
     readonly source: string,
+    private readonly toJson: (row: TableRow) => string,
   ) {}
 
   textOf(name: string): string {
-    const fix = 'with --key alone the whole row is stored, and --quoting none keeps the text \\N';
-    if (this.fields[name] === null) throw atLine(this.line, `${name} is NULL: ${fix}`);
-    throw atLine(this.line, `the row ends before its column ${name}`);
+    const fix = 'Omit --value to store the whole row, or use --quoting none to keep the text \\N';
+    if (this.fields[name] === null) throw atLine(this.line, `column ${name} is NULL. ${fix}`);
+    throw atLine(this.line, `the row has no cell for column ${name}`);
   }
 
   asJson(): string {
-    return JSON.stringify(this.fields);
+    return this.toJson(this);
   }
 }
 
@@ -56,6 +72,10 @@ export class TableColumns {
   readonly isExport: boolean;
   /** The index of the key column, or -1 if the keys are in `keyB64`. */
   readonly keyAt: number;
+  /** Examines the columns without a type, if whole rows are stored. */
+  readonly survey: TableSurvey | undefined;
+  /** The types that were requested or detected, by the name of the column. */
+  private readonly types = new Map<string, ColumnType>();
   private readonly names: readonly string[];
   /** The indexes of the columns that have no name in the header. A row includes them only if its cell is not blank. */
   private readonly unnamed = new Set<number>();
@@ -68,7 +88,7 @@ export class TableColumns {
 
   constructor(
     private readonly layout: Layout,
-    given: ColumnOptions & Reports,
+    private readonly given: TableColumnOptions,
   ) {
     const isMongo = given.key === undefined && layout.names.includes('_id') && !layout.names.some(isKeyColumn);
     const options = isMongo ? { ...given, key: '_id' } : given;
@@ -91,23 +111,71 @@ export class TableColumns {
     this.headingNames = new Set(layout.names.every(isPosition) ? [] : layout.names);
     this.keyAt = indexOfColumn(names, key ?? 'key');
     const isWholeExport = this.isExport && namesOwnColumns({ key, value });
-    this.read = rowReader(
-      isWholeExport ? { ...options, key: undefined, value: undefined } : { ...options, key, value },
-    );
+    const keyAdvice = key === undefined ? () => tableKeyAdvice(layout, given)?.text : undefined;
+    this.read = rowReader({
+      ...options,
+      keyAdvice,
+      ...(isWholeExport ? { key: undefined, value: undefined } : { key, value }),
+    });
     const isText = options.keyEncoding === 'utf8' && options.valueEncoding === 'utf8';
     if (isWholeExport) this.prepare = withoutDefaultEncoding;
     else if (this.isExport && key !== undefined && isText) this.prepare = withBareFormulas;
     else if (isMongo) {
-      given.note('the keys are the column _id, without ObjectId( ); --key names another');
+      given.note('the keys come from column _id, without ObjectId(...). Use --key to choose another column');
       this.prepare = (cells) => cells.map((cell, at) => (at === this.keyAt ? withoutObjectId(cell) : cell));
     }
-    if (!hasWantedColumns(names, { key, value })) throw this.missingColumn();
+    if (!hasWantedColumns(names, { key, value })) throw this.missingColumn(key);
+    this.survey = this.assignTypes(key !== undefined && value === undefined);
     const seen = new Set<string>();
     const twice = names.find((name) => seen.size === seen.add(name).size);
     if (twice === undefined) return;
-    const fix = '--header --columns a,b,c gives them other names';
-    throw atLine(layout.heading?.line ?? 1, `two columns are called ${JSON.stringify(twice)}: ${fix}`);
+    const fix = 'Rename all columns with --header --columns NAME,NAME,...';
+    throw atLine(layout.heading?.line ?? 1, `two columns are named ${JSON.stringify(twice)}. ${fix}`);
   }
+
+  /** The types as items of `--types`. */
+  get typeItems(): readonly string[] {
+    const typed = this.names.map((name, at) => ({ name, at, type: this.types.get(name) ?? 'string' }));
+    const items = typed.filter(({ type }) => type !== 'string');
+    return (items.length > 0 ? items : typed.slice(0, 1)).map((column) => typeItem(column, column.type));
+  }
+
+  /** Returns the survey of the columns that get no type here. */
+  private assignTypes(storesRows: boolean): TableSurvey | undefined {
+    const { names, types: assigned } = this;
+    const { types, detectedTypes, hasDecimalComma = false } = this.given;
+    if (!storesRows) {
+      if (types === undefined) return undefined;
+      const message =
+        '--types requires --key and cannot be combined with --value: it applies to rows that are stored as JSON';
+      throw new RingraftError('BAD_REQUEST', message);
+    }
+    for (const [at, type] of detectedTypes ?? []) assigned.set(names[at] as string, type);
+    for (const [column, type] of types?.byColumn ?? []) {
+      const name = names.includes(column) ? column : names[indexOfColumn(names, resolved(names, column) ?? column)];
+      if (name === undefined)
+        throw new RingraftError('BAD_REQUEST', `--types: ${unknownName('column', column, names)}`);
+      assigned.set(name, type);
+    }
+    if (detectedTypes !== undefined || types?.isAuto === false) return undefined;
+    const columns = this.namedAt.map((at) => ({ name: names[at] as string, at }));
+    const others = columns.filter(({ name }) => !assigned.has(name));
+    return new TableSurvey(others, this.layout.delimiter, hasDecimalComma);
+  }
+
+  private readonly toJson = ({ fields, line }: TableRow): string => {
+    if (this.types.size === 0) return JSON.stringify(fields);
+    const members = Object.entries(fields).flatMap(([column, cell]) => {
+      if (cell === undefined) return [];
+      const json = cellAsJson(
+        { column, cell, line },
+        this.types.get(column) ?? 'string',
+        this.given.hasDecimalComma === true,
+      );
+      return [`${JSON.stringify(column)}:${json}`];
+    });
+    return `{${members.join()}}`;
+  };
 
   /** Throws BAD_REQUEST with the line number. */
   record(cells: Cells, line: number, source: string): ImportedRecord {
@@ -119,9 +187,14 @@ export class TableColumns {
         .map((name) => JSON.stringify(name.slice(0, maxShownNameLength)));
       const columns = `${shown.join(', ')}${this.width > maxShownColumns ? ', ...' : ''}`;
       const count = cells.length < maxCells ? cells.length : `at least ${maxCells}`;
-      throw atLine(line, `${count} ${count === 1 ? 'cell' : 'cells'} for the columns ${columns}`);
+      throw atLine(line, `the row has ${count} ${count === 1 ? 'cell' : 'cells'}, but the columns are ${columns}`);
     }
-    return this.read(this.rowOf(this.prepare(cells), line, source));
+    const prepared = this.prepare(cells);
+    const record = this.read(this.rowOf(prepared, line, source));
+    const { survey } = this;
+    const isSurveyed = survey !== undefined && (this.given.types !== undefined || survey.rows < maxSurveyedRows);
+    if (isSurveyed && record.key.length > 0) survey.add(prepared, line);
+    return record;
   }
 
   /**
@@ -135,9 +208,8 @@ export class TableColumns {
     if (!cells.every((_, at) => this.headingNames.has(nameAt(at)))) return false;
     if (names.every((name, at) => name === nameAt(at))) return true;
     if (new Set(cells).size < cells.length || (cells.length < names.length && cells.includes(''))) return false;
-    const fix =
-      'import each table by itself; if this is a row, pass over the heading with --skip-lines and --no-header';
-    throw atLine(line, `a second table begins here, with fewer columns or another order: ${fix}`);
+    const fix = `Import each table separately, using --to-line ${line - 1} for the first. If this line is a row, skip the header with --skip-lines and --no-header`;
+    throw atLine(line, `a second table begins here, with fewer or reordered columns. ${fix}`);
   }
 
   private rowOf(cells: Cells, line: number, source: string): TableRow {
@@ -151,24 +223,34 @@ export class TableColumns {
             .filter(isKept)
             .concat(this.namedAt.filter((at) => at >= cells.length));
     const named = places.map((at) => [names[at], cells[at]] as const);
-    return new TableRow(Object.fromEntries(named), line, source);
+    return new TableRow(Object.fromEntries(named), line, source, this.toJson);
   }
 
   /**
    * The error for a missing key or value column. Every row would fail, so the whole file is refused instead of being
    * put aside row by row.
    */
-  private missingColumn(): RingraftError {
+  private missingColumn(key: string | undefined): RingraftError {
     const { heading } = this.layout;
+    const advice = key === undefined ? tableKeyAdvice(this.layout, this.given) : undefined;
     if (heading === undefined) {
-      const wanted = '--key and --value say which hold the keys and the values';
-      return new RingraftError('BAD_REQUEST', `the columns are ${this.names.join(', ')}: ${wanted}`);
+      const fix = advice?.text ?? 'Choose among them with --key and --value';
+      return new RingraftError('BAD_REQUEST', `the table has the columns ${this.names.join(', ')}. ${fix}`);
     }
     if (heading.line > 1 && /^\s*[{[]/.test(heading.source)) {
-      return atLine(heading.line, 'JSON seems to begin here: remove the lines above it, since JSON has no comments');
+      return atLine(heading.line, 'JSON seems to begin here. Remove the lines above it, because JSON has no comments');
     }
     const line = heading.line + heading.lines;
-    let message = `line ${line}: there is no column with the keys`;
+    // A table with one of the standard columns may only have misspelled the other, which the reader's error points out.
+    if (advice !== undefined && !this.names.some((name) => /^(key|value)(b64)?$/i.test(name))) {
+      const { header, text } = advice;
+      const found =
+        header === undefined
+          ? 'the table seems to have no header'
+          : `the header in line ${header.line} (--no-header if it is a row) has the ${columnList(header.names)}`;
+      return new RingraftError('BAD_REQUEST', `--key is required: ${found}. ${text}`, { fields: { line } });
+    }
+    let message = `line ${line}: the key column is missing`;
     try {
       this.read(this.rowOf(Array<string>(this.width).fill(''), line, ''));
     } catch (error) {
@@ -176,9 +258,11 @@ export class TableColumns {
     }
     const hint =
       this.width === 1
-        ? '--delimiter names what separates its cells'
-        : 'if it is a row, use --no-header; if a title, --skip-lines';
-    const whole = `${message}${message.endsWith('?') ? '' : '.'} Line ${heading.line} was taken for the heading: ${hint}`;
+        ? 'if it has several columns, set --delimiter'
+        : 'if it is a row, use --no-header, and if it is a title, use --skip-lines';
+    // The reader's error then ends in the command to run.
+    if (advice !== undefined) return new RingraftError('BAD_REQUEST', message, { fields: { line } });
+    const whole = `${message}${message.endsWith('?') ? '' : '.'} Line ${heading.line} was read as the header: ${hint}`;
     return new RingraftError('BAD_REQUEST', whole, { fields: { line } });
   }
 }

@@ -7,7 +7,8 @@
  */
 import { highest, RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
-import { atLine } from './record.js';
+import type { RequestedTypes } from './column-types.js';
+import { atLine, quoted } from './record.js';
 import { lineAt, type Quoting, rowAt, type SplitRow, type Text } from './table-rows.js';
 import type { TextWindow } from './text-window.js';
 
@@ -19,6 +20,12 @@ export type TableOptions = {
   /** The column names. If given, the file is assumed to have no header, unless `hasHeading` is true. */
   readonly columns?: readonly string[] | undefined;
   readonly skipLines?: number | undefined;
+  /** The last line that is read. */
+  readonly toLine?: number | undefined;
+  /** The text with which comment lines begin. */
+  readonly comment?: string | undefined;
+  readonly types?: RequestedTypes | undefined;
+  readonly hasDecimalComma?: true | undefined;
 };
 
 type Wanted = { readonly key?: string | undefined; readonly value?: string | undefined };
@@ -32,6 +39,8 @@ export type TopRow = SplitRow & {
   readonly delimiter: string;
   /** The row's cells, trimmed. */
   readonly names: readonly string[];
+  /** Whether the row begins with the text of `--comment`. */
+  readonly hasCommentMark: boolean;
 };
 
 export type Layout = {
@@ -43,6 +52,8 @@ export type Layout = {
   readonly names: readonly string[];
   /** Whether `#` comments precede the table. Only then are comments recognized between its rows. */
   readonly hasComments: boolean;
+  /** The first rows of the file, including titles, comments and the header. */
+  readonly topRows: readonly TopRow[];
 };
 
 const delimiters = [',', ';', '\t', '|'] as const;
@@ -60,10 +71,11 @@ const maxTitleRows = 10;
 
 const plain = (name: string): string => name.trim().toLowerCase();
 const withoutQuoted = (text: string): string => text.replace(/"[^"]*"/g, '');
-const isComment = ({ source }: TopRow): boolean => /^"?\s*(#|\/\/|--\s|%)/.test(source);
+export const isComment = ({ source, hasCommentMark }: TopRow): boolean =>
+  hasCommentMark || /^"?\s*(#|\/\/|--\s|%)/.test(source);
 const filledCells = ({ names }: TopRow): number => names.filter((name) => name !== '').length;
 const isNextTo = (upper: TopRow, lower: TopRow): boolean => upper.line + upper.lines === lower.line;
-const namedWidth = ({ names }: TopRow): number => names.findLastIndex((name) => name !== '') + 1;
+export const namedWidth = ({ names }: TopRow): number => names.findLastIndex((name) => name !== '') + 1;
 export const isPosition = (name: string | undefined): boolean => name !== undefined && /^[1-9]\d*$/.test(name);
 
 /** Finds a column by name. The header can itself be written as a comment: `#id,name`. */
@@ -95,7 +107,7 @@ export async function readLayout(window: TextWindow, given: LayoutOptions): Prom
     if (window.isLast && window.length <= maxHeadingLength) return undefined;
     throw atLine(
       window.line,
-      `no heading in the first ${maxHeadingLength / 1024 / 1024} MiB: does the file have line ends?`,
+      `no header found in the first ${maxHeadingLength / 1024 / 1024} MiB. Check that the file has line breaks`,
     );
   }
   const hasHeading = options.hasHeading ?? options.columns === undefined;
@@ -109,7 +121,7 @@ export async function readLayout(window: TextWindow, given: LayoutOptions): Prom
   const [{ source }] = rows as [TopRow];
   if (above > 0) {
     options.note(
-      `not rows: ${counted(above, 'title or comment line')} above line ${first.line}, from ${shown(source)} on`,
+      `skipped ${counted(above, 'title or comment line')} above line ${first.line}, starting with ${quoted(source)}`,
     );
   }
   window.line = first.line;
@@ -117,29 +129,38 @@ export async function readLayout(window: TextWindow, given: LayoutOptions): Prom
   const numbers = () => Array.from({ length: usualWidth(rows.slice(above)) }, (_, at) => String(at + 1));
   const names = options.columns ?? (hasHeading ? first.names : numbers());
   const hasComments = rows.slice(0, above).some((row) => row.source.startsWith('#'));
-  return { hasComments, delimiter: first.delimiter, heading: hasHeading ? first : undefined, delimiterLine, names };
+  return {
+    hasComments,
+    delimiter: first.delimiter,
+    heading: hasHeading ? first : undefined,
+    delimiterLine,
+    names,
+    topRows: rows,
+  };
 }
 
 async function skipLines(window: TextWindow, count: number): Promise<void> {
   while (window.line <= count) {
     if (window.isLast && window.length === 0) {
-      throw new RingraftError('BAD_REQUEST', `--skip-lines ${count}: the file has ${counted(window.line - 1, 'line')}`);
+      throw new RingraftError(
+        'BAD_REQUEST',
+        `--skip-lines ${count} is too high: the file has ${counted(window.line - 1, 'line')}`,
+      );
     }
     const line = window.length === 0 ? undefined : lineAt(window, window.at);
     if (line !== undefined) window.consume(line);
     else if (window.length > maxHeadingLength)
-      throw atLine(window.line, 'too long for a title: does the file have line ends?');
+      throw atLine(window.line, 'the line is too long for --skip-lines. Check that the file has line breaks');
     else await window.extend();
   }
 }
-
-const shown = (text: string): string => JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}...` : text);
 
 /** The first rows that are not blank. */
 function topRows(window: TextWindow, options: LayoutOptions): readonly TopRow[] {
   const rows: TopRow[] = [];
   let { at, line } = window;
   while (rows.length < maxTopRows && at < window.text.length && at - window.at < maxHeadingLength) {
+    if (rows.length > 0 && line > (options.toLine ?? line)) break;
     const row = topRow(window, at, line, options);
     if (row === undefined) break;
     if (filledCells(row) > 0) rows.push(row);
@@ -153,12 +174,22 @@ function topRows(window: TextWindow, options: LayoutOptions): readonly TopRow[] 
 function topRow(text: Text, from: number, line: number, options: LayoutOptions): TopRow | undefined {
   const firstLine = lineAt(text, from);
   if (firstLine === undefined || firstLine.end - from > maxHeadingLength) return undefined;
+  const hasCommentMark = options.comment !== undefined && text.text.startsWith(options.comment, from);
   const split = (delimiter: string): TopRow => {
     const parsed = rowAt(text, from, { delimiter, quoting: options.quoting ?? 'csv' });
     const isUsable = parsed !== undefined && parsed.fault === undefined;
     const row = isUsable ? parsed : (rowAt(text, from, { delimiter, quoting: 'none' }) as SplitRow);
     const names = row.cells.map((cell) => (cell ?? '').trim());
-    return { ...row, fault: parsed?.fault, from, line, source: text.text.slice(from, row.end), delimiter, names };
+    return {
+      ...row,
+      fault: parsed?.fault,
+      from,
+      line,
+      source: text.text.slice(from, row.end),
+      delimiter,
+      names,
+      hasCommentMark,
+    };
   };
   if (options.delimiter !== undefined) return split(options.delimiter);
   const unquoted = withoutQuoted(text.text.slice(from, firstLine.end));
@@ -190,7 +221,7 @@ function delimiterOfData(rows: readonly TopRow[]): string {
   const [best = first.delimiter, rival] = delimiters.filter((_, at) => top > 0 && scores[at] === top);
   if (rival === undefined) return best;
   const both = `${JSON.stringify(best)} or ${JSON.stringify(rival)}`;
-  throw atLine(first.line, `does ${both} separate the cells of ${shown(first.source)}? Say which with --delimiter`);
+  throw atLine(first.line, `the delimiter in ${quoted(first.source)} may be ${both}. Choose one with --delimiter`);
 }
 
 function headingAmong(rows: readonly TopRow[], options: LayoutOptions): TopRow {
@@ -226,10 +257,12 @@ function refuseIfData(row: TopRow, options: LayoutOptions): void {
   const { names } = row;
   const mayBeFirstId = names[Number(options.key) - 1] === options.key && names.some((name) => /\D/.test(name));
   if (!hasWantedColumns(names, options) || mayBeFirstId) {
-    throw atLine(row.line, `is ${shown(row.source)} a heading or a row? Say which with --header or --no-header`);
+    throw atLine(row.line, `${quoted(row.source)} may be a header or a row. Add --header or --no-header`);
   }
   if (Number(options.key) > names.length) return;
-  options.note(`the keys are the column called ${options.key} in line ${row.line}; if that is a row, use --no-header`);
+  options.note(
+    `the keys come from the column named ${options.key} in line ${row.line}. If that line is a row, use --no-header`,
+  );
 }
 
 /** Whether a blank line follows the row, in a file that is not double-spaced throughout. */
@@ -253,8 +286,8 @@ function unambiguous(heading: TopRow, rows: readonly TopRow[]): TopRow {
   const at = rows.indexOf(heading);
   const [above, below] = [rows[at - 1], rows[at + 1]];
   const doubt = (upper: TopRow, lower: TopRow): RingraftError => {
-    const choices = [upper, lower].map(({ line, source }) => `--skip-lines ${line - 1} for ${shown(source)}`);
-    return atLine(upper.line, `which line is the heading? Say ${choices.join(', or ')}`);
+    const choices = [upper, lower].map(({ line, source }) => `--skip-lines ${line - 1} for ${quoted(source)}`);
+    return atLine(upper.line, `cannot tell which line is the header. Use ${choices.join(', or ')}`);
   };
   if (above !== undefined && isNextTo(above, heading) && namedWidth(above) >= namedWidth(heading)) {
     if (above.delimiter === heading.delimiter || filledCells(above) === 1) throw doubt(above, heading);
@@ -287,15 +320,15 @@ function checked(heading: TopRow, rows: readonly TopRow[]): TopRow {
     last !== undefined && standsApart(last, rows) && namedWidth(row) === 2 && namedWidth(heading) > 2;
   const data = above.find((row, at) => !(mayBeTitle(row, heading) || isDetail(row)) || at >= maxTitleRows);
   if (data === undefined) return heading;
-  const fix = `--skip-lines ${line - 1} passes over the lines above it, --no-header imports them all`;
-  throw atLine(data.line, `${shown(data.source)} may be a row, but the heading seems to be in line ${line}: ${fix}`);
+  const fix = `Use --skip-lines ${line - 1} to skip the lines above it, or --no-header to import all lines`;
+  throw atLine(data.line, `${quoted(data.source)} may be a row, but the header seems to be in line ${line}. ${fix}`);
 }
 
 function refuseIfTitle(row: TopRow, rows: readonly TopRow[]): void {
   const below = rows[rows.indexOf(row) + 1];
   if (below === undefined || !standsApart(row, rows) || !mayBeTitle(row, below)) return;
-  const fix = `--skip-lines ${below.line - 1} begins below it, --skip-lines ${row.line - 1} begins here`;
-  throw atLine(row.line, `is ${shown(row.source)} a title or a row? ${fix}`);
+  const fix = `Use --skip-lines ${below.line - 1} to skip it, or --skip-lines ${row.line - 1} to import it`;
+  throw atLine(row.line, `${quoted(row.source)} may be a title or a row. ${fix}`);
 }
 
 /** In a file without a header, only comments are skipped. `#ff0000,red` is a row, and `# of items,12` may be one. */
@@ -306,11 +339,11 @@ function firstDataRow(rows: readonly TopRow[], { skipLines }: TableOptions): Top
   const isProse = ({ source }: TopRow): boolean => /^(#+|\/\/|--|%+) /.test(source);
   const hasNumber = ({ cells }: TopRow): boolean => cells.some((cell) => /^-?\d[\d.,]*$/.test(cell ?? ''));
   const mayBeData = (row: TopRow): boolean =>
-    row.cells.length === data.cells.length && (!isProse(row) || hasNumber(row));
+    !row.hasCommentMark && row.cells.length === data.cells.length && (!isProse(row) || hasNumber(row));
   const found = rows.find((row) => row === data || mayBeData(row)) as TopRow;
   if (found === data || (found === first && (skipLines !== undefined || !isProse(found)))) return found;
-  const fix = `--skip-lines ${data.line - 1} begins after the comments, --skip-lines ${found.line - 1} begins here`;
-  throw atLine(found.line, `is ${shown(found.source)} a comment or a row? ${fix}`);
+  const fix = `Use --skip-lines ${data.line - 1} to skip the comments, or --skip-lines ${found.line - 1} to import it`;
+  throw atLine(found.line, `${quoted(found.source)} may be a comment or a row. ${fix}`);
 }
 
 /** On a tie, returns the number that occurs first. */
@@ -321,4 +354,5 @@ function mostFrequent(numbers: readonly number[]): { readonly value: number; rea
   return [...counts].map(([value, count]) => ({ value, count })).find(({ count }) => count === top);
 }
 
-const usualWidth = (rows: readonly TopRow[]): number => mostFrequent(rows.map(({ cells }) => cells.length))?.value ?? 0;
+export const usualWidth = (rows: readonly TopRow[]): number =>
+  mostFrequent(rows.map(({ cells }) => cells.length))?.value ?? 0;

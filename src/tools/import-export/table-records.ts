@@ -6,12 +6,12 @@
  */
 import { isRingraftError, type RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
-import type { ColumnOptions } from './fields.js';
 import { isWebPage, isWholeWebPage } from './input.js';
-import { atLine, badRecord, maxSourceLength, type Opened, type Parsed, type Reports, tooLong } from './record.js';
+import { NonRows } from './non-rows.js';
+import { atLine, badRecord, maxSourceLength, type Opened, type Parsed, tooLong, withAdvice } from './record.js';
 import { possibleStyles, quotingEvidence, type Style, stylesAfter } from './tab-quoting.js';
-import { TableColumns } from './table-columns.js';
-import { type Layout, readLayout, type TableOptions } from './table-layout.js';
+import { type TableColumnOptions, TableColumns } from './table-columns.js';
+import { type Layout, readLayout } from './table-layout.js';
 import {
   balancedLines,
   type Dialect,
@@ -27,7 +27,10 @@ import { TextWindow } from './text-window.js';
 /** `reread` returns the text from its start again. A pipe has none. */
 export type Rereading = { readonly reread?: (() => AsyncIterable<string>) | undefined };
 
-type Options = TableOptions & ColumnOptions & Reports & Rereading;
+export type TableReaderOptions = TableColumnOptions & Rereading;
+
+/** An empty table has no `columns`. */
+export type OpenedTable = Opened & { readonly columns?: TableColumns };
 
 /**
  * The length of text that is searched for evidence of quoting at a time. `evidenceLookAheadLength` is greater, because
@@ -43,7 +46,7 @@ const maxRuleLength = 1024 * 1024;
 /** The longest row, plus a carriage return that may be the first half of a CRLF. */
 const maxWindowLength = maxSourceLength + 1;
 
-export async function openTable(text: AsyncIterable<string>, options: Options): Promise<Opened> {
+export async function openTable(text: AsyncIterable<string>, options: TableReaderOptions): Promise<OpenedTable> {
   const window = new TextWindow(text);
   const layout = await readLayout(window, options);
   if (layout === undefined) return { what: 'an empty table', records: nothing() };
@@ -53,6 +56,7 @@ export async function openTable(text: AsyncIterable<string>, options: Options): 
   return {
     what: `a table with ${name}`,
     records: table.records(),
+    columns: table.columns,
     frame: { opening: heading === undefined ? delimiterLine : `${delimiterLine}${heading.source}\n` },
     optionsToRepeat: () => table.optionsToRepeat,
   };
@@ -61,10 +65,11 @@ export async function openTable(text: AsyncIterable<string>, options: Options): 
 async function* nothing(): AsyncGenerator<readonly Parsed[]> {}
 
 const webPageAt = (line: number): RingraftError =>
-  atLine(line, 'an HTML page begins here: was the download cut short by an error?');
+  atLine(line, 'an HTML page begins here, so the download probably failed. Download the file again');
 
 class TableReader {
-  private readonly columns: TableColumns;
+  readonly columns: TableColumns;
+  private readonly nonRows: NonRows;
   private dialect: Dialect;
   /**
    * Whether the quoting must be detected: the file is tab-separated, and neither the options nor the header determine
@@ -86,10 +91,11 @@ class TableReader {
   constructor(
     private readonly window: TextWindow,
     private readonly layout: Layout,
-    private readonly options: Options,
+    private readonly options: TableReaderOptions,
   ) {
     const { delimiter, heading } = layout;
     this.columns = new TableColumns(layout, options);
+    this.nonRows = new NonRows(options, layout, this.columns.namedWidth);
     const isQuoted = delimiter !== '\t' || this.columns.isExport || (heading?.quotedCells ?? 0) > 0;
     const hasLineFeeds =
       heading === undefined ? window.text.includes('\n', window.at) : window.text[heading.next - 1] === '\n';
@@ -103,7 +109,9 @@ class TableReader {
     }
     const isPadded = heading.cells.length > 1 && heading.cells.slice(1).every((cell) => cell?.[0] === ' ');
     if (isPadded && delimiter.length === 1 && delimiter !== '\t') {
-      options.note(`blanks after the delimiter are part of the cells; --delimiter '${delimiter} ' leaves them out`);
+      options.note(
+        `the spaces after each delimiter are stored as part of the cells. To drop them, use --delimiter '${delimiter} '`,
+      );
     }
   }
 
@@ -117,6 +125,13 @@ class TableReader {
     const group: Parsed[] = [];
     try {
       while (window.length > 0 || !window.isLast) {
+        const reason = window.length === 0 ? undefined : this.nonRows.reasonToSkip(window.text, window.at, window.line);
+        if (reason !== undefined) {
+          if (this.skipLine(reason)) continue;
+          yield group.splice(0);
+          await window.extend();
+          continue;
+        }
         const row = window.length === 0 ? undefined : rowAt(window, window.at, this.dialect);
         // The rows of a group are slices of the window's text and keep it in memory, so the group is yielded before
         // more is read.
@@ -137,6 +152,17 @@ class TableReader {
     this.report();
   }
 
+  /** Consumes the current line. Returns false if more text is needed to find its end. */
+  private skipLine(reason: string): boolean {
+    const { window } = this;
+    const line = lineAt(window, window.at);
+    if (line === undefined && window.length > maxWindowLength) throw tooLong(window.line);
+    if (line === undefined) return false;
+    if (line.end > window.at) this.options.onLeftOut?.(reason, 1);
+    window.consume(line);
+    return true;
+  }
+
   private take(row: SplitRow, group: Parsed[]): void {
     const { window, columns } = this;
     const { line } = window;
@@ -147,8 +173,7 @@ class TableReader {
       if (source.trim() !== '' || row.cells.length > 1) this.emptyRows++;
       return;
     }
-    const isComment =
-      this.layout.hasComments && source.startsWith('#') && (source[1] === ' ' || row.cells.length === 1);
+    const isComment = this.nonRows.isComment(source, row.cells, true);
     if (isComment || columns.isHeading(row.cells, line)) {
       this.options.onLeftOut?.(isComment ? 'comment' : 'repeated heading', 1);
       return;
@@ -159,11 +184,20 @@ class TableReader {
     this.styles = stylesAfter(this.styles, row);
     try {
       this.refuseRule(source, line);
-      group.push(columns.record(this.cellsOf(row, source), line, source));
+      const record = columns.record(this.cellsOf(row, source), line, source);
+      const advice =
+        record.key.length === 0 && !columns.isExport
+          ? this.nonRows.adviceFor(source, row.cells, line, window)
+          : undefined;
+      if (advice === undefined) this.nonRows.onImported(source, row.cells, line, row.lines);
+      group.push(advice ? { line, source, key: record.key, error: atLine(line, `the key is empty${advice}`) } : record);
       if (row.cells.length < columns.namedWidth) this.shortRows++;
     } catch (error) {
       if (isWebPage(source)) throw webPageAt(line);
-      group.push(badRecord(line, source, error));
+      const bad = badRecord(line, source, error);
+      const advice = bad.error.fields.option === 'key' ? '' : this.nonRows.adviceFor(source, row.cells, line, window);
+      if (this.nonRows.isComment(source, row.cells, false)) this.options.onLeftOut?.('comment', 1);
+      else group.push(advice === '' ? bad : { ...bad, error: withAdvice(bad.error, advice) });
     }
   }
 
@@ -174,8 +208,8 @@ class TableReader {
     if (source.length > maxRuleLength) return;
     const dashes = source.replaceAll(delimiter, ' ');
     if (/[^ :+-]/.test(dashes) || !/--[ :+]+--/.test(dashes)) return;
-    const fix = `--from-line ${line + 1} begins below it; blanks that align the cells are then stored too`;
-    throw atLine(line, `a line of dashes underlines the heading: ${fix}`);
+    const fix = `Use --from-line ${line + 1} to start below it; spaces that align the cells are then stored too`;
+    throw atLine(line, `a line of dashes underlines the header. ${fix}`);
   }
 
   /**
@@ -215,9 +249,9 @@ class TableReader {
     }
     if (this.doubtfulLine !== undefined) {
       this.hasLateQuoting = true;
-      const earlier = `those from line ${this.doubtfulLine} on were stored as text`;
-      const fix = 'import the whole file again with --quoting csv, or go on with --quoting none';
-      throw atLine(window.line, `from here on quotation marks enclose cells, but ${earlier}: ${fix}`);
+      const earlier = `those since line ${this.doubtfulLine} were read as plain text`;
+      const fix = 'Import the whole file again with --quoting csv, or continue with --quoting none';
+      throw atLine(window.line, `quotation marks enclose cells here, but ${earlier}. ${fix}`);
     }
     this.dialect = { ...this.dialect, quoting: 'csv' };
   }
@@ -251,12 +285,16 @@ class TableReader {
     const source = window.text.slice(window.at, extent.end);
     window.consume(extent);
     const lines = extent.lines > 1 ? ` (the row has ${counted(extent.lines, 'line')})` : '';
-    return { line, source, error: this.malformed(line, `${row?.fault ?? 'a quotation is never closed'}${lines}`) };
+    return {
+      line,
+      source,
+      error: this.malformed(line, `${row?.fault ?? 'a closing quotation mark is missing'}${lines}`),
+    };
   }
 
   private malformed(line: number, fault: string): RingraftError {
     if (this.dialect.quoting !== 'csv') return atLine(line, fault);
-    return atLine(line, `not CSV: ${fault}. If quotation marks in this file are text, use --quoting none`);
+    return atLine(line, `invalid CSV: ${fault}. If quotation marks in this file are plain text, use --quoting none`);
   }
 
   /**
@@ -297,14 +335,17 @@ class TableReader {
     const { note } = this.options;
     if (this.doubtfulLine !== undefined) {
       note(
-        `quotation marks from line ${this.doubtfulLine} on are read as text; if they enclose cells, use --quoting csv`,
+        `quotation marks were read as plain text, starting in line ${this.doubtfulLine}. If they enclose cells, use --quoting csv`,
       );
     }
     if (this.escapedRows > 0) {
-      const fix = 'if PostgreSQL or MySQL wrote them, --quoting backslash decodes them';
-      note(`\\t, \\n, \\\\ or \\N in ${counted(this.escapedRows, 'row')} is read as text; ${fix}`);
+      const fix = 'If the file comes from PostgreSQL or MySQL, use --quoting backslash';
+      note(`\\t, \\n, \\\\ or \\N in ${counted(this.escapedRows, 'row')} was read as plain text. ${fix}`);
     }
-    if (this.emptyRows > 0) note(`not rows: ${counted(this.emptyRows, 'line')} of empty cells`);
-    if (this.shortRows > 0) note(`fewer cells than columns: ${counted(this.shortRows, 'row')}`);
+    if (this.emptyRows > 0) note(`skipped ${counted(this.emptyRows, 'line')} of empty cells`);
+    if (this.shortRows > 0) note(`${counted(this.shortRows, 'row')} had fewer cells than the table has columns`);
+    for (const text of this.nonRows.notes()) note(text);
+    const textNote = this.options.types === undefined ? this.columns.survey?.noteOfText(this.columns.keyAt) : undefined;
+    if (textNote !== undefined) note(textNote);
   }
 }

@@ -115,19 +115,19 @@ function quotedRow(source: Text, from: number, delimiter: string, firstLine: Ext
     if (text[at] !== '"') {
       const cell = text.slice(at, endOfCell(upToLineEnd, at, delimiter));
       // With `a, "b"` the quotation marks may be meant as text or as quoting.
-      if (/^ +"/.test(cell)) return malformed('has a blank before its opening quotation mark');
+      if (/^ +"/.test(cell)) return malformed('has a space before its opening quotation mark');
       hasBareQuote ||= cell.includes('"');
       addCell(cells, cell);
       at += cell.length;
       continue;
     }
     const closing = closingQuote(text, at);
-    if (closing < 0) return isLast ? malformed('opens a quotation that is never closed') : undefined;
+    if (closing < 0) return isLast ? malformed('has no closing quotation mark') : undefined;
     if (closing > line.end) line = lineAt(source, closing);
     if (line === undefined) return undefined;
     if (upToLineEnd.length < line.end) upToLineEnd = text.slice(0, line.end);
     if (endOfCell(upToLineEnd, closing + 1, delimiter) > closing + 1) {
-      return malformed('goes on after its closing quotation mark');
+      return malformed('has text after its closing quotation mark');
     }
     // With a string pattern instead of a regular expression, V8 would allocate a string for each match.
     addCell(cells, text.slice(at + 1, closing).replace(/""/g, '"'));
@@ -190,7 +190,8 @@ function escapedRow(source: Text, from: number, delimiter: string, lineEnds: Reg
   let fault: string | undefined;
   const unescaped = (sequence: string, character: string): string => {
     const meant = character === delimiter ? character : escapes[character];
-    if (meant === undefined) fault ??= `${sequence} is no escape that PostgreSQL or MySQL writes`;
+    if (meant === undefined)
+      fault ??= `invalid escape sequence ${sequence}. If backslashes in this file are plain text, use --quoting none`;
     return meant ?? sequence;
   };
   const cells = written.map((cell) => (cell === nullMark ? null : cell.replace(/\\(.?)/gs, unescaped)));

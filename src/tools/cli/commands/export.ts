@@ -16,6 +16,7 @@ import {
 import { exitCodes, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
+import { namesOtherBucket } from '../parts/bucket-as-file.js';
 import { refuseUrls } from '../parts/local-file.js';
 import { mergeKindOf } from '../parts/merge-kind.js';
 import { prefixOf, withPrefix } from '../parts/prefix.js';
@@ -119,6 +120,10 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
   const snapshot = snapshotOf(context, args);
   const isLevelOne = isSalvage(context, args);
   await (isLevelOne ? context.connect() : context.connectKeys());
+  if (!isLevelOne && (await namesOtherBucket(context, path))) {
+    const used = `${path} is read as the file name, so this exports bucket ${context.args.bucket}`;
+    context.warn(`${used}. To export bucket ${path}, use -b ${path}`);
+  }
   const format = (optionalText(args, 'format') as ExportFormat | undefined) ?? namedFormat(path) ?? 'ndjson';
   let formulas = 0;
   const options = {
@@ -143,17 +148,22 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
     await output.finish();
   } catch (error) {
     await output.abandon();
-    if (path !== undefined && path !== '-') context.io.err.write(`nothing was exported: ${path} is as it was\n`);
+    if (path !== undefined && path !== '-') context.io.err.write(`nothing was exported, and ${path} was not changed\n`);
     throw isLevelOne ? error : withAdvice(error, exportAdvice);
   }
   context.io.err.write(`exported ${counted(count, 'key')}\n`);
-  if (leased > 0) context.io.err.write(`left out ${counted(leased, 'key')} on a lease; a backup keeps leases\n`);
+  if (leased > 0)
+    context.io.err.write(
+      `skipped ${counted(leased, 'key')} attached to a lease. To save leases, use \`kvctl backup create\`\n`,
+    );
   if (args.format === undefined && path !== undefined && hasForeignEnding(path)) {
-    context.io.err.write(`${path} holds NDJSON, whatever its name says; --format takes ${exportFormats.join(', ')}\n`);
+    context.io.err.write(
+      `${path} was written as NDJSON, because its extension is not one of ${exportFormats.join(', ')}\n`,
+    );
   }
   if (formulas > 0) {
     const cells = `${counted(formulas, 'cell')} that a spreadsheet would run as a formula`;
-    context.io.err.write(`encoded ${cells}; an import decodes them, and --bare writes them as they are\n`);
+    context.io.err.write(`encoded ${cells}. An import decodes them; use --bare to write them unencoded\n`);
   }
   return source.end();
 }

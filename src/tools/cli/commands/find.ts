@@ -10,6 +10,7 @@ import { parserRules } from '../frame/yargs.js';
 import { prefixOption } from '../parts/prefix.js';
 import { availableOption, scanLevel } from '../parts/scan-level.js';
 import { itemPrinter } from '../parts/scan-output.js';
+import { warnOfTextInIndex } from '../parts/text-numbers.js';
 import { advisedRead } from '../parts/without-majority.js';
 
 /** Parses the conditions. All must refer to the same index, because the results come in that index's order. */
@@ -18,12 +19,16 @@ function whereOf(context: Context, args: Arguments): { readonly where: Where; re
   const [first, ...others] = parsed as [IndexSelection, ...IndexSelection[]];
   const other = others.find(({ index }) => index !== first.index);
   if (other !== undefined) {
-    const message = `one index answers: ask for ${first.index} or for ${other.index}, and filter what comes`;
+    const message = `a query can use only one index, not both ${first.index} and ${other.index}. Query one of them, and filter the results`;
     throw new RingraftError('BAD_REQUEST', message);
   }
   const given = [first, ...others].flatMap((each) => Object.entries(each.conditions));
   const twice = given.find(([name], at) => given.findIndex(([before]) => before === name) < at);
-  if (twice !== undefined) throw new RingraftError('BAD_REQUEST', `${first.index} is asked for the same twice`);
+  if (twice !== undefined)
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `two conditions on ${first.index} use the same comparison (${twice[0]}). Remove one of them`,
+    );
   const conditions = Object.fromEntries(given);
   return { where: { [first.index]: conditions }, asked: { index: first.index, conditions } };
 }
@@ -85,8 +90,20 @@ export const find: Command = advisedRead({
       context.warn('--rank has no effect with --count');
     }
     const client = await context.connectKeys();
-    if (flag(args, 'count')) return printCount(context, await client.findCount(context.args.bucket, where, options));
-    if (rankOf !== undefined) return printRank(context, client, where, rankOf, options);
+    // Later pages do not repeat the warning, and a count of the whole index does not depend on types.
+    const isChecked =
+      options.after === undefined && !(flag(args, 'count') && Object.keys(asked.conditions).length === 0);
+    const sampling = { ...scanLevel(context, args), ...(options.prefix && { prefix: options.prefix }) };
+    const warnOfText = async (): Promise<void> => {
+      if (isChecked && !context.signal.aborted) await warnOfTextInIndex(context, asked, sampling);
+    };
+    if (flag(args, 'count') || rankOf !== undefined) {
+      const code = await (rankOf === undefined || flag(args, 'count')
+        ? printCount(context, await client.findCount(context.args.bucket, where, options))
+        : printRank(context, client, where, rankOf, options));
+      await warnOfText();
+      return code;
+    }
     let more: string | undefined;
     const onMore = (after: string): void => {
       more = after;
@@ -96,6 +113,7 @@ export const find: Command = advisedRead({
     const { err, signal } = context.io;
     if (more !== undefined) err.write(`there are more: --after ${shellWord(more)}\n`);
     if (count === 0 && context.args.output !== 'json') err.write(`nothing found${hintFor(asked)}\n`);
+    await warnOfText();
     return signal.aborted ? exitCodes.interrupted : exitCodes.ok;
   },
 });
@@ -103,7 +121,7 @@ export const find: Command = advisedRead({
 /** The hint for an empty result: the stored field may be a string such as "18", which does not equal the number 18. */
 function hintFor({ index, conditions: { eq } }: IndexSelection): string {
   if (eq === undefined || typeof eq === 'string') return '';
-  return `; the text ${eq} is written as '${index}="${eq}"'`;
+  return `. To match the string "${eq}", write '${index}="${eq}"'`;
 }
 
 async function printItems(context: Context, items: AsyncIterable<FoundItem>, keysOnly: boolean): Promise<number> {
@@ -142,7 +160,7 @@ async function printRank(
   const rank = await client.findRank(context.args.bucket, where, context.key(key), options);
   const { io, args } = context;
   if (args.output === 'json') await write(io.out, json(rank === undefined ? { found: false } : { found: true, rank }));
-  else if (rank === undefined) io.err.write(`kvctl: ${key} is not among them\n`);
+  else if (rank === undefined) io.err.write(`kvctl: ${key} is not among the matches\n`);
   else await write(io.out, `${rank}\n`);
   return rank === undefined ? exitCodes.notFound : exitCodes.ok;
 }

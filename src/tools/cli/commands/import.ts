@@ -4,7 +4,7 @@ import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { afterEffect, mapKey, messageOf, RingraftError } from '../../../base/index.js';
-import { counted, formatBytes, formatCount, parseCount } from '../../../base/text/index.js';
+import { counted, formatCount, parseCount } from '../../../base/text/index.js';
 import type { JetStreamEntry } from '../../../client/connection/index.js';
 import { parseSource, uniqueValuesOf } from '../../../protocol/indexes/index.js';
 import { isKeptUnique, type MapBucket } from '../../../protocol/wire/index.js';
@@ -14,38 +14,44 @@ import {
   balanceText,
   chosen,
   DistinctKeys,
+  DryRunClient,
   type Groups,
   type ImportedRecord,
   type ImportFormat,
   type ImportOptions,
-  importFormats,
   inGroups,
-  isBad,
   isFaultOfInput,
   leftOutReasons,
   mergedKinds,
   type Opened,
   openRecords,
   type Parsed,
+  parseTypes,
   type Quoting,
-  quotings,
   RejectsFile,
   refuseTextOptions,
   type Stored,
+  type StoreOptions,
   storeRecords,
   whole,
   withFirstKey,
-  withoutKey,
 } from '../../import-export/index.js';
 import { exitCodes, json, type Progress, startProgress, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { keyFields, valueFields } from '../parts/key-options.js';
+import { namesOtherBucket } from '../parts/bucket-as-file.js';
+import { importCommandLine } from '../parts/import-command-line.js';
+import { findTarget, Preview, Refusals } from '../parts/import-dry-run.js';
+import { withImportOptions } from '../parts/import-options.js';
 import { refuseUrls } from '../parts/local-file.js';
 import { bucketOf } from '../parts/merge-kind.js';
 
 async function openInput(context: Context, path: string | undefined): Promise<{ input: Readable; total?: number }> {
   if (path === undefined || path === '-') return { input: Readable.from(context.io.in) };
+  if (await namesOtherBucket(context, path)) {
+    const used = `${path} is read as the file name, so this imports into bucket ${context.args.bucket}`;
+    context.warn(`${used}. To import into bucket ${path}, use -b ${path}`);
+  }
   try {
     const found = await stat(path);
     const input = createReadStream(path);
@@ -81,8 +87,21 @@ function delimiterIn(args: Arguments): string | undefined {
   const text = optionalText(args, 'delimiter');
   if (text === '\\t' || text?.toLowerCase() === 'tab') return '\t';
   if (text === undefined || /^[^"\\\r\n]+$/.test(text)) return text;
-  const rule = 'one or more characters without quotation mark, backslash and line end, or `tab`';
-  throw new RingraftError('BAD_REQUEST', `--delimiter is ${rule}, not ${JSON.stringify(text)}`);
+  const rule = '`tab`, or one or more characters other than a quotation mark, backslash or line break';
+  throw new RingraftError('BAD_REQUEST', `invalid --delimiter ${JSON.stringify(text)}: it must be ${rule}`);
+}
+
+function commentIn(args: Arguments): string | undefined {
+  const text = optionalText(args, 'comment');
+  if (text !== '') return text;
+  throw new RingraftError('BAD_REQUEST', "--comment must not be empty. Put # in quotes: --comment '#'");
+}
+
+function typesIn(args: Arguments): Pick<ImportOptions, 'types' | 'hasDecimalComma'> {
+  const hasDecimalComma = flag(args, 'decimalComma') || undefined;
+  if (args.types !== undefined) return { types: parseTypes(texts(args, 'types')), hasDecimalComma };
+  if (hasDecimalComma) throw new RingraftError('BAD_REQUEST', '--decimal-comma requires --types, such as --types auto');
+  return {};
 }
 
 /** Collects what the import reports when it ends. */
@@ -113,6 +132,10 @@ function importOptions(context: Context, args: Arguments, { notes, account }: Im
     hasHeading: args.header === undefined ? undefined : flag(args, 'header'),
     columns: args.columns === undefined ? undefined : texts(args, 'columns').map((name) => name.trim()),
     skipLines: optionalCount(args, 'skipLines', '--skip-lines', 0),
+    toLine: optionalCount(args, 'toLine', '--to-line', 1),
+    comment: commentIn(args),
+    ...typesIn(args),
+    commandWith: (added) => importCommandLine(context, args, added),
     rows: optionalText(args, 'rows'),
     fromLine: fromLineIn(args),
     keyEncoding: context.args.keyEncoding,
@@ -151,12 +174,13 @@ async function importSource(context: Context, args: Arguments, report: ImportRep
   const options = importOptions(context, args, report);
   const outputs = [options.redisLeftOut, optionalText(args, 'skipErrors')].map((path) => path && resolve(path));
   if (outputs[0] !== undefined && outputs[0] === outputs[1] && !outputs[0].startsWith('/dev/')) {
-    throw new RingraftError('BAD_REQUEST', '--skip-errors and --redis-left-out need a file each');
+    throw new RingraftError('BAD_REQUEST', '--skip-errors and --redis-left-out cannot use the same file');
   }
   const natsBucket = optionalText(args, 'fromNatsKv');
   if (natsBucket !== undefined) {
-    if (args.file !== undefined) throw new RingraftError('BAD_REQUEST', 'a file and --from-nats-kv: one of them');
-    refuseTextOptions('a bucket of JetStream', options);
+    if (args.file !== undefined)
+      throw new RingraftError('BAD_REQUEST', '--from-nats-kv cannot be combined with a file');
+    refuseTextOptions('a JetStream bucket', options);
     const entries = context.jetStream(natsBucket, optionalText(args, 'fromServer'));
     const progress = startProgress(context.io, 'importing', undefined, 'keys');
     return importAll(
@@ -200,7 +224,9 @@ async function importAll(
   try {
     const all = whole(aside?.paced(opened.records) ?? opened.records, (text) => report.notes.push(text));
     const work = { ...report, opened, records: chosen(all, choice, report.account), aside, keys };
-    code = flag(args, 'dryRun') ? await describe(context, work) : await store(context, args, work, progress);
+    code = flag(args, 'dryRun')
+      ? await dryRun(context, args, work, progress)
+      : await store(context, args, work, progress);
     return code;
   } finally {
     progress.stop();
@@ -216,15 +242,16 @@ async function importAll(
 type Counts = Pick<Stored, 'stored' | 'replaced' | 'present' | 'expired'>;
 
 /** Accounts for every row read. If a key was written several times, all writes but the last count as replaced. */
-function balanceOf({ account, keys, aside, notes }: Work, counts: Counts, isFinished: boolean): Balance {
+function balanceOf(work: Work, counts: Counts, isFinished: boolean, putAside = work.aside?.count ?? 0): Balance {
+  const { account, keys, notes } = work;
   const stored = keys.count();
   if (keys.failure !== undefined) {
-    notes.push(`rows that were replaced may be counted as stored, since TMPDIR cannot be written: ${keys.failure}`);
+    notes.push(`rows that were replaced may be counted as stored, because TMPDIR is not writable: ${keys.failure}`);
   }
   const replaced = counts.replaced + counts.stored - stored;
-  const balance = account.balance({ ...counts, stored, replaced, putAside: aside?.count ?? 0 }, isFinished);
+  const balance = account.balance({ ...counts, stored, replaced, putAside }, isFinished);
   const outside = balance.leftOut[leftOutReasons.prefix];
-  if (outside !== undefined) notes.push(`left out: ${counted(outside, 'key')} that begin otherwise`);
+  if (outside !== undefined) notes.push(`skipped ${counted(outside, 'key')} outside --prefix`);
   return balance;
 }
 
@@ -243,22 +270,12 @@ function uniqueValuesIn(bucket: MapBucket | undefined): ((record: ImportedRecord
     uniqueValuesOf(sources, key, value).flatMap(({ entries }, at) => entries.map((entry) => `${at} ${mapKey(entry)}`));
 }
 
-async function store(context: Context, args: Arguments, work: Work, progress: Progress): Promise<number> {
-  const { io } = context;
-  const { aside, keys } = work;
-  const client = await context.connectKeys();
-  const maxRate = optionalCount(args, 'maxRate', '--max-rate', 1);
-  const started = performance.now();
-  const isApplication = (await context.connectApplication()) !== undefined;
-  const { key: first, groups: records } = isApplication ? await withFirstKey(work.records) : { groups: work.records };
-  const bucket = await bucketOf(context, first);
+/** The options that an import and its dry run share. */
+function storeOptions(context: Context, args: Arguments, { keys }: Work, bucket: MapBucket | undefined): StoreOptions {
   const merge = bucket?.merging?.kind;
-  // The line to resume from is known only when the writes in flight have ended.
-  context.outlastInterrupt();
-  const done = await storeRecords(client, context.args.bucket, records, {
+  return {
     timeoutMs: Math.max(context.timeoutMs, 30_000),
-    signal: io.signal,
-    putAside: aside?.take,
+    signal: context.signal,
     onStored: (stored) => {
       for (const { key } of stored) keys.add(key);
     },
@@ -266,8 +283,24 @@ async function store(context: Context, args: Arguments, work: Work, progress: Pr
     merge: mergedKinds.find((kind) => kind === merge),
     holdsSiblings: merge === 'siblings',
     uniqueValuesOf: uniqueValuesIn(bucket),
-    pace: maxRate === undefined ? undefined : { maxRate, pause: (ms) => context.pause(ms) },
     wallMs: () => context.clock.wallMs(),
+  };
+}
+
+async function store(context: Context, args: Arguments, work: Work, progress: Progress): Promise<number> {
+  const { io } = context;
+  const client = await context.connectKeys();
+  const maxRate = optionalCount(args, 'maxRate', '--max-rate', 1);
+  const started = performance.now();
+  const isApplication = (await context.connectApplication()) !== undefined;
+  const { key: first, groups: records } = isApplication ? await withFirstKey(work.records) : { groups: work.records };
+  const bucket = await bucketOf(context, first);
+  // The line to resume from is known only when the writes in flight have ended.
+  context.outlastInterrupt();
+  const done = await storeRecords(client, context.args.bucket, records, {
+    ...storeOptions(context, args, work, bucket),
+    putAside: work.aside?.take,
+    pace: maxRate === undefined ? undefined : { maxRate, pause: (ms) => context.pause(ms) },
   });
   progress.stop();
   const balance = balanceOf(work, done, done.failure === undefined && !io.signal.aborted);
@@ -284,8 +317,8 @@ async function store(context: Context, args: Arguments, work: Work, progress: Pr
     await write(io.out, json({ imported: stored, seconds, ...balanceFields(balance) }));
   const rate = formatCount(stored / Math.max(seconds, 0.001));
   io.err.write(`imported ${counted(stored, 'key')} in ${seconds.toFixed(1)} s (${rate}/s)\n${balanceText(balance)}\n`);
-  if (present > 0) io.err.write(`left as they were: ${counted(present, 'key')} that were there\n`);
-  if (expired > 0) io.err.write(`left out: ${counted(expired, 'key')} whose time to live was over\n`);
+  if (present > 0) io.err.write(`skipped ${counted(present, 'key')} that already existed\n`);
+  if (expired > 0) io.err.write(`skipped ${counted(expired, 'key')} whose TTL had expired\n`);
   if (!io.signal.aborted) return exitCodes.ok;
   io.err.write(`${advice}\n`);
   return exitCodes.interrupted;
@@ -295,159 +328,68 @@ async function store(context: Context, args: Arguments, work: Work, progress: Pr
 function repairFor(failure: unknown): string {
   if (!isFaultOfInput(failure)) return '';
   const { line } = failure.fields;
-  return `, once ${line === undefined ? 'the error' : `line ${line}`} is repaired`;
+  return `correct ${line === undefined ? 'the error' : `line ${line}`} and `;
 }
 
 function resumeAdvice(stored: number, done: Stored, hasAside: boolean): string {
   const { allBefore, lastStoredLine, hasUnknownWrites, failure } = done;
-  if (stored === 0) return 'stopped: no record is confirmed as stored. To import the file again is safe';
-  const aside = hasAside ? ', with another file for --skip-errors' : '';
-  const from = allBefore > 1 ? `; --from-line ${allBefore} goes on from there${aside}${repairFor(failure)}` : '';
+  if (stored === 0) return 'stopped: no record is confirmed as stored. It is safe to import the file again';
+  const aside = hasAside ? ' and another file for --skip-errors' : '';
+  const from = allBefore > 1 ? `, or to ${repairFor(failure)}continue with --from-line ${allBefore}${aside}` : '';
   const line = `line ${formatCount(allBefore)}`;
   const hasLater = lastStoredLine >= allBefore;
-  const later = `. Every record before ${line} is done, and some from there on ${hasLater ? 'are' : 'may be'} stored too`;
+  const later = `. Every record before ${line} is done, and some later ones ${hasLater ? 'are' : 'may be'} stored too`;
   const which = hasLater || hasUnknownWrites ? later : `, all before ${line}`;
-  return `stopped: ${counted(stored, 'record')} stored${which}. To import the file again is safe${from}`;
+  return `stopped: ${counted(stored, 'record')} stored${which}. It is safe to import the file again${from}`;
 }
 
-const maxShownRecords = 3;
+/** Which of these a bucket accepts is unknown without the bucket. */
+async function* withoutLeaderlessParts(groups: Groups): Groups {
+  for await (const group of groups)
+    yield group.map((record) => ({ ...record, siblings: undefined, memberExpiries: undefined }));
+}
 
-const maxShownText = 60;
-
-/** The dry run: reports what would be stored, without connecting to the cluster. */
-async function describe(context: Context, work: Work): Promise<number> {
-  const { opened, records, aside, keys } = work;
-  const first: ImportedRecord[] = [];
-  let [count, bytes, expired] = [0, 0, 0];
-  for await (const group of records) {
-    if (context.io.signal.aborted) return exitCodes.interrupted;
-    for (const record of group) {
-      if (isBad(record) || record.key.length === 0) {
-        const bad = isBad(record) ? record : withoutKey(record);
-        if (aside === undefined) throw bad.error;
-        aside.take(bad);
-        continue;
-      }
-      count++;
-      if (record.expiresAtMs !== undefined && record.expiresAtMs <= context.clock.wallMs()) expired++;
-      else keys.add(record.key);
-      bytes += record.key.length + record.value.length;
-      if (first.length < maxShownRecords) first.push(record);
-    }
-  }
-  const balance = balanceOf(work, { stored: count - expired, replaced: 0, present: 0, expired }, true);
-  const { out } = context.io;
-  const shown = (text: string): string => {
-    const written = JSON.stringify(text);
-    return written.length > maxShownText ? `${written.slice(0, maxShownText)}...` : written;
-  };
-  if (context.args.output === 'json') {
-    const some = first.map((record) => ({ ...keyFields(record.key), ...valueFields(record.value) }));
-    await write(out, json({ is: opened.what, records: count, bytes, first: some, ...balanceFields(balance) }));
-    return exitCodes.ok;
-  }
-  const lines = first.map(({ key, value }) => `  ${shown(context.keyText(key))} = ${shown(context.valueText(value))}`);
-  await write(out, `${opened.what}: ${counted(count, 'record')}, ${formatBytes(bytes)}\n${lines.join('\n')}\n`);
-  context.io.err.write(`${balanceText(balance, 'to store')}\nnothing was stored: --dry-run\n`);
+/** Runs the import against a client that only reads, and fails as the import would. */
+async function dryRun(context: Context, args: Arguments, work: Work, progress: Progress): Promise<number> {
+  const { io } = context;
+  optionalCount(args, 'maxRate', '--max-rate', 1);
+  const [preview, refusals] = [new Preview(), new Refusals()];
+  let records = preview.watch(work.records);
+  const { target, unreachable, missingBucket } = await findTarget(context, async () => {
+    const { key, groups } = await withFirstKey(records);
+    records = groups;
+    return key;
+  });
+  const client = new DryRunClient(target);
+  const rejects = work.aside ?? refusals;
+  const options = { ...storeOptions(context, args, work, target?.bucket), putAside: rejects.take };
+  const done = await storeRecords(
+    client,
+    context.args.bucket,
+    target ? records : withoutLeaderlessParts(records),
+    options,
+  );
+  progress.stop();
+  if (io.signal.aborted) return exitCodes.interrupted;
+  const balance = balanceOf(work, done, done.failure === undefined, rejects.count);
+  const failure = refusals.firstOr(done.failure) ?? missingBucket;
+  const { what } = work.opened;
+  if (context.args.output !== 'json') {
+    if (failure === undefined || balance.stored > 0) await write(io.out, `${what}: ${preview.text(context)}`);
+  } else if (failure === undefined)
+    await write(io.out, json({ is: what, ...preview.fields, ...balanceFields(balance) }));
+  io.err.write(`${balanceText(balance, 'to store')}\n${refusals.text(done.failure)}`);
+  if (unreachable !== undefined) io.err.write(`only the file was checked, not the bucket: ${unreachable}\n`);
+  const unchecked = [...client.unchecked, 'free disk space', 'writes by other clients'];
+  if (target !== undefined && failure === undefined) io.err.write(`not checked: ${unchecked.join('; ')}\n`);
+  io.err.write('nothing was stored: --dry-run\n');
+  if (failure !== undefined) throw failure;
   return exitCodes.ok;
 }
 
 export const importCommand: Command = {
   command: 'import [file]',
   describe: 'Import keys from a file or JetStream bucket (reads standard input by default)',
-  builder: (parser) =>
-    parser
-      .positional('file', { type: 'string', describe: 'Input file, optionally gzipped; - is standard input' })
-      .option('format', {
-        choices: importFormats,
-        describe: 'Input format [default: detected from the content and the file name]',
-      })
-      .option('key', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Column (name or number) or field that holds the key',
-      })
-      .option('value', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Column or field that holds the value [default with --key: the whole row as JSON]',
-      })
-      .option('delimiter', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Column delimiter [default: comma, semicolon, tab or |]',
-      })
-      .option('quoting', {
-        choices: quotings,
-        describe:
-          'Quoting style; use backslash for PostgreSQL and MySQL dumps [default: csv; with tabs, none unless detected]',
-      })
-      .option('header', {
-        alias: 'heading',
-        type: 'boolean',
-        describe: 'The first row is a header; with --no-header the columns are named 1, 2, ...',
-      })
-      .option('columns', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Column names for a table without a header, such as id,name',
-      })
-      .option('skip-lines', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Number of lines to skip before the table',
-      })
-      .option('rows', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Field of a JSON object that holds the array of rows',
-      })
-      .option('encoding', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Character encoding, such as windows-1252 [default: UTF-8, or as the byte-order mark says]',
-      })
-      .option('prefix', { alias: 'p', type: 'string', requiresArg: true, describe: 'Only keys with this prefix' })
-      .option('add-prefix', { type: 'string', requiresArg: true, describe: 'Prepend this prefix to each key' })
-      .option('if-absent', { type: 'boolean', describe: 'Do not overwrite existing keys' })
-      .option('dry-run', { type: 'boolean', describe: 'Show what would be imported, without storing anything' })
-      .option('skip-errors', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Write invalid records to this file and continue; its previous content is moved to FILE.~1~',
-      })
-      .option('from-line', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Start at this line, to resume an interrupted import',
-      })
-      .option('max-rate', { type: 'string', requiresArg: true, describe: 'Maximum records per second' })
-      .option('redis-database', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Database number in a Redis file [default: the first with keys]',
-      })
-      .option('redis-left-out', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Write each skipped Redis key, with the reason, to this file',
-      })
-      .option('from-nats-kv', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Import this JetStream key-value bucket instead of a file',
-      })
-      .option('from-server', {
-        type: 'string',
-        requiresArg: true,
-        describe:
-          'NATS URL for --from-nats-kv, or a name under "remotes" in --config [default: the servers of the cluster]',
-      })
-      .example(
-        '$0 import -b cities cities.ndjson',
-        'one {"key":"...","value":"..."} per line; keyB64 and valueB64 for binary data',
-      )
-      .example('$0 import airports.csv --key iata --value name', 'choose the key and value columns')
-      .example('$0 import cities.txt --no-header --key 1 --value 2', 'import a table without a header'),
+  builder: withImportOptions,
   run: runImport,
 };

@@ -36,7 +36,7 @@ test('results are shown like a scan, counted, or ranked', async (t) => {
   t.is(page.err, 'there are more: --after next\n');
   t.is((await run('--count')).out.toString(), '3\n');
   t.is((await run('--rank', 'b')).out.toString(), '1\n');
-  t.like(await run('--rank', 'z'), { code: 3, err: 'kvctl: z is not among them\n' });
+  t.like(await run('--rank', 'z'), { code: 3, err: 'kvctl: z is not among the matches\n' });
   t.deepEqual(JSON.parse((await run('--rank', 'c', '-o', 'json')).out.toString()), { found: true, rank: 2 });
 });
 
@@ -45,6 +45,6 @@ test('an index needs a path, and a dropped one has none', async (t) => {
   for (const wrong of [['email'], ['email', '$.email', '--drop']]) {
     const { code, err } = await kvctl(['bucket', 'index', 'users', ...wrong], { client });
     t.is(code, 2);
-    t.regex(err, /path|over/);
+    t.regex(err, /a path is required|--drop cannot be combined with a path/);
   }
 });

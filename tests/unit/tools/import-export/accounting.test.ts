@@ -35,7 +35,7 @@ test('the summary counts each outcome, for keys that repeat within a batch and a
   t.is(stored['p/k1'], 'last');
   t.regex(
     err,
-    /^read 3,007 rows: 1,000 stored, 2,000 replaced by a later row, 3 put aside, 1 expired, 2 left out \(bef/m,
+    /^read 3,007 rows: 1,000 stored, 2,000 replaced by a later row, 3 rejected, 1 expired, 2 skipped \(bef/m,
   );
   t.like((await imported(text, [...args, '--dry-run'])).summary, counts);
   const kept = await imported(text, [...args, '--if-absent']);
@@ -48,7 +48,7 @@ test('the error of an import says `happened: no` only if no key was stored', asy
     return [code, /"happened": "(\w+)"/.exec(err)?.[1], err.includes('nothing was stored')];
   };
   t.deepEqual(await outcome('key,value\nwrong\na,1\n'), [2, 'no', true]);
-  t.deepEqual(await outcome('key,value\na,1\nwrong\n', ['--dry-run']), [2, 'no', false]);
+  t.deepEqual(await outcome('key,value\na,1\nwrong\n', ['--dry-run']), [2, 'no', true]);
   t.deepEqual(await outcome('key,value\na,1\nwrong\n'), [2, 'unknown', false]);
   const unwritable = ['--skip-errors', join(directory, 'missing', 'aside')];
   const client = new FakeClient();
@@ -114,8 +114,8 @@ test('a row that violates a unique index is put aside', async (t) => {
 
 test('an import that stops says what is unfinished, and never resumes after an unfinished line', async (t) => {
   const { err } = await imported('\n[{"key":"a","value":1},{"key":"b"},{"key":"c","value":1}]');
-  t.regex(err, /read 3 rows: 1 stored, 0 replaced by a later row, 0 put aside, 2 unfinished/);
-  t.regex(err, /--from-line 2 goes on/);
+  t.regex(err, /read 3 rows: 1 stored, 0 replaced by a later row, 0 rejected, 2 not confirmed/);
+  t.regex(err, /continue with --from-line 2\n/);
 });
 
 test('a lost row fails the accounting check', (t) => {
@@ -202,11 +202,11 @@ test('the file of --skip-errors holds the wrong rows of the last run, and nothin
   const contents = () => readdirSync(place).map((name) => readFileSync(join(place, name), 'utf8'));
   const run = (text: string, ...args: string[]) => imported(text, ['--skip-errors', path, ...args]);
   writeFileSync(path, data);
-  t.regex((await run('')).err, /jan\.csv is as it was: --skip-errors names the file/);
+  t.regex((await run('')).err, /jan\.csv was not changed \(--skip-errors names the output file/);
   t.is((await run(wrong, '--max-rate', 'fast')).code, 2);
   t.is((await run('', path, '--dry-run')).code, 0);
   t.deepEqual(contents(), [data]);
-  t.regex((await run(wrong, '--dry-run')).err, /the earlier content of .*jan\.csv is now in .*jan\.csv\.~1~/);
+  t.regex((await run(wrong, '--dry-run')).err, /the previous content of .*jan\.csv was moved to .*jan\.csv\.~1~/);
   t.is((await run(wrong)).code, 0);
   t.deepEqual(contents(), [wrong, data]);
   t.is((await run('key,value\nfeb,2\n')).code, 0);
@@ -215,7 +215,7 @@ test('the file of --skip-errors holds the wrong rows of the last run, and nothin
 
 test('the two lists of an import cannot share a file', async (t) => {
   const path = join(directory, 'shared');
-  t.regex((await imported('', ['--skip-errors', path, '--redis-left-out', path])).err, /need a file each/);
+  t.regex((await imported('', ['--skip-errors', path, '--redis-left-out', path])).err, /cannot use the same file/);
   t.false(existsSync(path));
 });
 
@@ -223,8 +223,8 @@ test('an import that the cluster stops names the first refused line, and says th
   const rows = ['a', 'b', 'x'.repeat(101), 'c', 'y'.repeat(101)].map((key) => `${key},1\n`);
   const { err, stored } = await imported(`key,value\n${rows.join('')}`);
   t.deepEqual(Object.keys(stored), ['a', 'b', 'c']);
-  t.regex(err, /3 records stored\. Every record before line 4 is done, and some from there on are stored too/);
-  t.regex(err, /--from-line 4 goes on.*\n.*line 4: key too long/);
+  t.regex(err, /3 records stored\. Every record before line 4 is done, and some later ones are stored too/);
+  t.regex(err, /continue with --from-line 4\n.*line 4: key too long/);
 });
 
 test('of rows that share a unique value the first is stored, whichever write would arrive first', async (t) => {
@@ -262,9 +262,9 @@ test('an export that was cut off is noticed although a whole one stands beside i
   const [first, last] = ['{"key":"a","value":1,"export":"begin"}\n', '{"key":"b","value":1,"export":"end 2"}\n'];
   const both = await imported(first + last + first + last);
   t.is(both.code, 0);
-  t.notRegex(both.err, /the export had/);
+  t.notRegex(both.err, /the export wrote/);
   for (const text of [first + last + first, first + first + last])
-    t.regex((await imported(text)).err, /the rest is missing/);
+    t.regex((await imported(text)).err, /the export is truncated/);
 });
 
 test('different keys are counted exactly when only a few of them fit in memory', async (t) => {

@@ -86,7 +86,7 @@ test('text in another encoding is read if the encoding is given, and otherwise r
   t.deepEqual(told.stored, { a: '1', café: 'Zürich €' });
   const untold = await imported({ bytes });
   t.is(untold.code, 2);
-  t.regex(untold.err, /line 3: the text is not UTF-8 \(byte e9\).*--encoding windows-1252/);
+  t.regex(untold.err, /line 3: the text is not valid UTF-8 \(byte e9\).*--encoding windows-1252/);
   t.false(Object.keys(untold.stored).some((key) => key.includes('\ufffd')));
   const unknown = await imported({ bytes, args: ['--encoding', 'klingon'] });
   t.regex(unknown.err, /unknown encoding "klingon"/);
@@ -124,25 +124,31 @@ test('a misspelt name or an invalid record is reported, and nothing is stored', 
   const wrong: readonly (readonly [File, RegExp])[] = [
     [{ bytes: 'id,name\n1,a\n', args: ['--key', 'iata'] }, /line 2: unknown column iata; expected one of: id, name/],
     [{ bytes: 'id,name\n1,a\n', args: ['--key', 'id', '--value', 'nmae'] }, /did you mean name\?/],
-    [{ bytes: 'id,name\n1,a\n', args: ['--value', 'name'] }, /--key must name/],
-    [{ bytes: 'id,name\n1,a\n' }, /unknown field id.*--key and --value/],
+    [{ bytes: 'id,name\n1,a\n', args: ['--value', 'name'] }, /--value requires --key/],
+    [{ bytes: 'id,name\n1,a\n' }, /--key is required: .* "id", "name"\. .*\n {2}kvctl import --key id\n/],
     [
       { bytes: `{"key":"deep","value":${'['.repeat(200_000)}${']'.repeat(200_000)}}` },
-      /line 1: brackets are nested more than 1000/,
+      /line 1: the JSON is nested more than 1000/,
     ],
-    [{ bytes: `[${'['.repeat(200_000)}` }, /line 1: brackets are nested more than 1000/],
-    [{ bytes: `{"key":"long","value":"${'x'.repeat(9 * 1024 * 1024)}` }, /line 1: longer than any record/],
-    [{ bytes: `key,value\na,"${'x'.repeat(9 * 1024 * 1024)}` }, /longer than any record/],
-    [{ bytes: `key,value,${'x,y,'.repeat(500_000)}` }, /no heading in the first 1 MiB: does the file have line ends/],
-    [{ bytes: 'key,value,key\na,1,b\n' }, /line 1: two columns are called "key"/],
-    [{ bytes: '[{"key":"a","value":"1"' }, /line 1: the file ends in the middle/],
-    [{ bytes: gzipSync('{"key":"a","value":"1"}\n').subarray(0, 30) }, /damaged or not whole/],
-    [{ bytes: Buffer.from('PK\x03\x04 and so on') }, /a spreadsheet or a zip archive: save it as CSV/],
+    [{ bytes: `[${'['.repeat(200_000)}` }, /line 1: the JSON is nested more than 1000/],
+    [
+      { bytes: `{"key":"long","value":"${'x'.repeat(9 * 1024 * 1024)}` },
+      /line 1: the record is longer than the maximum/,
+    ],
+    [{ bytes: `key,value\na,"${'x'.repeat(9 * 1024 * 1024)}` }, /the record is longer than the maximum/],
+    [
+      { bytes: `key,value,${'x,y,'.repeat(500_000)}` },
+      /no header found in the first 1 MiB\. Check that the file has line breaks/,
+    ],
+    [{ bytes: 'key,value,key\na,1,b\n' }, /line 1: two columns are named "key"/],
+    [{ bytes: '[{"key":"a","value":"1"' }, /line 1: the file is truncated/],
+    [{ bytes: gzipSync('{"key":"a","value":"1"}\n').subarray(0, 30) }, /damaged or truncated/],
+    [{ bytes: Buffer.from('PK\x03\x04 and so on') }, /a spreadsheet or a zip archive\. Save it as CSV/],
     [
       { bytes: '{"key":"a","flags":0,"value":"no base64!"}', args: ['--format', 'consul'] },
-      /not JSON: \{ where \[ belongs/,
+      /invalid JSON: expected '\[', but found '\{'/,
     ],
-    [{ bytes: '[{"flags":0,"value":"MQ=="}]', args: ['--format', 'consul'] }, /line 1: there is no key/],
+    [{ bytes: '[{"flags":0,"value":"MQ=="}]', args: ['--format', 'consul'] }, /line 1: the key is missing/],
   ];
   for (const [file, message] of wrong) {
     const { code, err, stored } = await imported(file);
@@ -157,6 +163,6 @@ test('etcd: a lease and a truncated listing are reported', async (t) => {
     '{"header":{"revision":3,"cluster_id":1},"kvs":[{"key":"YQ==","lease":7,"value":"MQ=="},{"key":"Yg=="}],"more":true,"count":5}';
   const { stored, err } = await imported({ bytes });
   t.deepEqual(stored, { b: '' });
-  t.regex(err, /left out 1 key on a lease/);
-  t.regex(err, /etcd had 5 keys, and the file holds 2/);
+  t.regex(err, /skipped 1 key with an etcd lease/);
+  t.regex(err, /etcd had 5 keys, but the file has only 2/);
 });

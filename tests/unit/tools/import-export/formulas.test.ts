@@ -108,6 +108,7 @@ test('an export says so when the name of its file promises another format', (t) 
   inDirectory('export', async (directory) => {
     const said = async (name: string) =>
       (await kvctl(['export', join(directory, name)], { client: await filled() })).err;
-    t.regex(await said('out.xlsx'), /out\.xlsx holds NDJSON/);
-    for (const name of ['out', 'out.gz', 'out.csv.gz', 'out.2026']) t.notRegex(await said(name), /holds NDJSON/);
+    t.regex(await said('out.xlsx'), /out\.xlsx was written as NDJSON/);
+    for (const name of ['out', 'out.gz', 'out.csv.gz', 'out.2026'])
+      t.notRegex(await said(name), /was written as NDJSON/);
   }));

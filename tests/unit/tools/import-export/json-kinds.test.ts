@@ -22,7 +22,7 @@ type Case = readonly [
 ];
 
 const readable: readonly Case[] = [
-  ['rows in data', `{"total":2,"data":${rows}}`, named, two, /beside data, in "total"/],
+  ['rows in data', `{"total":2,"data":${rows}}`, named, two, /rows in data, and skipped the other fields: "total"/],
   ['rows in data, over lines', `{\n"data": [\n{"key":"a","value":1},\n{"key":"b","value":2}]}`, '', two],
   ['rows two levels down', `{"result":{"hits":${rows}}}`, named, two],
   ['pages of rows', '{"data":[{"id":"a","n":1}]}\n{"data":[{"id":"b","n":2}]}\n', named, two],
@@ -46,20 +46,32 @@ const readable: readonly Case[] = [
   ['the export of an empty bucket', '', '', {}],
   ['no rows in data', '{"data":[]}', named, {}],
   ['one of two lists', `{"x":[{"id":"c","n":3}],"y":${rows}}`, `${named} --rows y`, two],
-  ['a list in a row', '{"id":"a","n":1,"data":[{"id":"b","n":2}]}', named, { a: '1' }, /--rows data imports/],
+  [
+    'a list in a row',
+    '{"id":"a","n":1,"data":[{"id":"b","n":2}]}',
+    named,
+    { a: '1' },
+    /its list data may hold the rows.*\n.* --rows data\n/,
+  ],
   ['a list among settings', '{"tags":[{"key":"a","value":1}]}', '', { tags: '[{"key":"a","value":1}]' }],
   [
     'items among settings',
     '{"theme":"dark","items":[{"key":"a","value":1}]}',
     '',
     { theme: 'dark', items: '[{"key":"a","value":1}]' },
-    /the list "items" is one value/,
+    /the list "items" is stored inside one value/,
   ],
   ['items of an API', '{"totalCount":1,"items":[{"key":"a","value":1}],"next":null}', '', { a: '1' }],
-  ['rows in data without --key', `{"data":${rows}}`, '', { data: rows }, /with --key each of its objects is a row/],
+  [
+    'rows in data without --key',
+    `{"data":${rows}}`,
+    '',
+    { data: rows },
+    /kvctl import --output json --rows data --key id\n/,
+  ],
   ['told to be a map', '{"data":[{"key":"a","value":1}]}', '--format map', { data: '[{"key":"a","value":1}]' }],
   ['mongoexport', `${document}\n`, '--key _id', { [oid]: document }],
-  ['mongoexport without --key', `[${document}]`, '', { [oid]: document }, /the keys are the field _id/],
+  ['mongoexport without --key', `[${document}]`, '', { [oid]: document }, /the keys come from field _id/],
   ['mongoexport with a long as key', document, '--key n --value _id.$oid', { '9007199254740993': oid }],
   ['lines that are called JSON', '{"key":"a","value":1}\n{"key":"b","value":2}\n', '--format json', two],
   ['a map in base64', '{"a":"MQ==","b":"Mg=="}', '--value-encoding base64', two],
@@ -107,15 +119,19 @@ test('what only looks like a known kind, or would be stored changed, is refused'
     ['[{"key":"a","flags":["x"],"value":"MQ=="}]', '', /unknown field flags/],
     ['[{"key":"a","flags":0,"value":"MQ=="},{"key":"b","flags":0,"value":"on"}]', '', /unknown field flags/],
     ['[{"key":"a","flags":0,"value":"hello"}]', '--format consul', /line 1: the value is not base64/],
-    ['{"a":1}', '--format etcd', /line 1: not etcd's/],
-    [`{"x":${rows},"y":${rows}}`, named, /rows stand in x and in y: .*--rows/],
-    [`{"data":${rows}}`, `${named} --rows date`, /no rows: unknown field date/],
-    ['{"key":"a","value":"1","value":"2"}', '', /line 1: there are two fields value/],
-    ['{"id":1,"id":2}', '--key id', /line 1: there are two fields id/],
-    ['{"key":"a","value":"\\ud83d"}', '', /line 1: the value holds "\\ud83d", which is half of a character/],
-    ['{"\\udc00":1}', '', /line 1: the key holds/],
-    ['{"key":"a","value":"x","siblings":["x","\\ud83d"]}', '', /"siblings" is a JSON list of texts/],
-    ['{"_id":{"a":"1"}}', '--key _id', /there is no key: _id is an object/],
+    ['{"a":1}', '--format etcd', /line 1: not an etcd export/],
+    [`{"x":${rows},"y":${rows}}`, named, /both x and y hold rows, .*\n.* --rows x/],
+    [`{"data":${rows}}`, `${named} --rows date`, /cannot find the list of rows: unknown field date/],
+    ['{"key":"a","value":"1","value":"2"}', '', /line 1: the field value occurs twice/],
+    ['{"id":1,"id":2}', '--key id', /line 1: the field id occurs twice/],
+    [
+      '{"key":"a","value":"\\ud83d"}',
+      '',
+      /line 1: the value is not valid Unicode: it contains the unpaired surrogate "\\ud83d"/,
+    ],
+    ['{"\\udc00":1}', '', /line 1: the key is not valid Unicode/],
+    ['{"key":"a","value":"x","siblings":["x","\\ud83d"]}', '', /"siblings" must be a JSON list of strings/],
+    ['{"_id":{"a":"1"}}', '--key _id', /the key field _id must be a string or a number, not an object/],
   ];
   for (const [text, args, said] of wrong) {
     const { code, err, stored } = await imported(text, argsOf(args));
@@ -131,7 +147,7 @@ test('a second document, or a page after the first, fails the import', async (t)
     for (const second of [first, '<html>Bad gateway</html>']) {
       const { code, err, stored } = await imported(first + second);
       t.is(code, 2, first);
-      t.regex(err, /line \d: not JSON: there is more behind the end/);
+      t.regex(err, /line \d: invalid JSON: more text follows the end/);
       t.deepEqual(stored, { a: '1' });
     }
   }
@@ -140,20 +156,20 @@ test('a second document, or a page after the first, fails the import', async (t)
 test('files that release 0.2 read rightly are imported, with a note of what is not kept', async (t) => {
   const list = '[{"key":"a","value":"1"}]';
   for (const [text, args, stored, note] of [
-    [etcd, '--key id', { a: '1' }, /--key and --value have no effect/],
+    [etcd, '--key id', { a: '1' }, /--key and --value are ignored/],
     [etcd.replace('"cluster_id":1', '"cluster_id":"cdf8"'), '', { a: '1' }],
     [
       etcd.replace('}],', ',"create_revision":2,"by":1}],"at":2,'),
       '',
       { a: '1' },
-      /"by" is not kept\n.*"at" is not kept/,
+      /"by" is not imported\n.*"at" is not imported/,
     ],
     [etcd.replace(',"value":"MQ=="', '},{"key":"Yg=="'), '', { a: '', b: '' }, /--keys-only/],
-    ['[{"key":"a","flags":"0","value":"MQ==","by":1}]', '', { a: '1' }, /"by" is not kept/],
-    ['[{"key":"a","flags":0}]', '--format consul', { a: '' }, /1 key without a value/],
+    ['[{"key":"a","flags":"0","value":"MQ==","by":1}]', '', { a: '1' }, /"by" is not imported/],
+    ['[{"key":"a","flags":0}]', '--format consul', { a: '' }, /1 key had no value/],
     ['{"key":"a","value":"1","key":"a","revision":1,"revision":2}', '', { a: '1' }],
-    [`{"items":${list},"data":${list}}`, '', { items: list, data: list }, /is one value/],
-    ['{"key":"","value":"0"}\n{"key":"a","value":"1"}', '--prefix a', { a: '1' }, /left out: 1 key/],
+    [`{"items":${list},"data":${list}}`, '', { items: list, data: list }, /is stored inside one value/],
+    ['{"key":"","value":"0"}\n{"key":"a","value":"1"}', '--prefix a', { a: '1' }, /skipped 1 key/],
   ] as const) {
     const result = await imported(text, args.split(' ').filter(Boolean));
     t.deepEqual([result.code, result.stored], [0, stored], text);

@@ -115,7 +115,7 @@ test('a key expires with its last member or field, and times that do not match t
   t.is(lastOf({ name: 'x', tags: ['a', 'b'] }, { name: 4, tags: [9, 5] }), 9);
   t.is(lastOf({ constructor: 'x', name: 'y' }, { name: 4 }), undefined);
   for (const times of [undefined, [7], [7, '5'], [7, -1], [7, [5]], { name: 4 }]) {
-    t.throws(() => lastOf(['a', 'b'], times), { message: /^line 3: expiresAtMs is/ });
+    t.throws(() => lastOf(['a', 'b'], times), { message: /^line 3: expiresAtMs must be/ });
   }
   for (const times of [[7], { other: 4 }, { name: [4] }]) t.throws(() => lastOf({ name: 'x' }, times));
 });

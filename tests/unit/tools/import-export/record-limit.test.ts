@@ -59,7 +59,7 @@ test('a row within the limit may end in millions of empty cells, but a cell behi
   const padding = ','.repeat(maxCells + 5);
   const [padded, long] = await recordsOf(inChunks(Buffer.from(`key,value\na,b${padding}\nc,d${padding}x,,\n`)));
   t.like(padded, { key: Buffer.from('a'), value: Buffer.from('b') });
-  t.regex(long !== undefined && isBad(long) ? long.error.message : '', /^line 3: at least \d+ cells/);
+  t.regex(long !== undefined && isBad(long) ? long.error.message : '', /^line 3: the row has at least \d+ cells/);
   for (const [start, quoting] of [
     ['a', 'none'],
     ['"a"', 'csv'],

@@ -111,7 +111,7 @@ test('TTLs are imported, in seconds and in milliseconds, and apply only to their
     ['seconds', 0],
     ['ever', undefined],
   ]);
-  t.regex(err, /left out: 1 key whose time to live was over/);
+  t.regex(err, /skipped 1 key whose TTL had expired/);
 });
 
 test('values of other types are skipped and counted by type', async (t) => {
@@ -151,14 +151,14 @@ test('values of other types are skipped and counted by type', async (t) => {
   t.is(code, 0, err);
   t.deepEqual(stored, { after: 'all of them' });
   for (const left of [
-    '2 of type list',
-    '2 of type set',
-    '2 of type sorted set',
-    '2 of type hash',
-    '1 of type stream',
-    '1 of type module value',
+    '2 keys of type list',
+    '2 keys of type set',
+    '2 keys of type sorted set',
+    '2 keys of type hash',
+    '1 key of type stream',
+    '1 key of type module value',
   ]) {
-    t.true(err.includes(`left out: ${left}\n`), `${left} in: ${err}`);
+    t.true(err.includes(`skipped ${left}\n`), `${left} in: ${err}`);
   }
 });
 
@@ -166,8 +166,8 @@ test('one database is imported, and the others are named', async (t) => {
   const bytes = saved(database(2), typed(0, 'two', text('2')), database(5), typed(0, 'five', text('5')));
   const first = await imported(bytes);
   t.deepEqual(first.stored, { two: '2' });
-  t.regex(first.err, /^read 2 rows: 1 stored, .*, 1 left out \(another database\)$/m);
-  t.regex(first.err, /left out: 1 of database 5, which --redis-database 5 imports/);
+  t.regex(first.err, /^read 2 rows: 1 stored, .*, 1 skipped \(another database\)$/m);
+  t.regex(first.err, /skipped 1 key of database 5, which --redis-database 5 imports/);
   t.deepEqual((await imported(bytes, '--redis-database', '5')).stored, { five: '5' });
 });
 
@@ -181,13 +181,13 @@ test('damage and types of a newer Redis end the import with a message', async (t
   t.is(cut.code, 2);
   const newer = await imported(saved(database(0), typed(99, 'key', text('value'))));
   t.is(newer.code, 2);
-  t.regex(newer.err, /newer Redis: a value of type 99 \(file version 12\)/);
+  t.regex(newer.err, /unsupported Redis version: unknown value type 99 \(file version 12\)/);
   t.deepEqual(newer.stored, {});
   // One literal byte, then a back reference at distance 2.
   const beforeAll = Buffer.concat([Buffer.of(0xc3), lengths(5, 16), Buffer.of(0, 0x61, 0xe0, 6, 1)]);
   const unpacked = await imported(saved(database(0), typed(0, 'key', beforeAll)));
   t.is(unpacked.code, 2);
-  t.regex(unpacked.err, /a packed text does not unpack/);
+  t.regex(unpacked.err, /a compressed string is invalid/);
 });
 
 test('type numbers from 22 on and opcode 243 mean what the magic string of the file says', async (t) => {
@@ -221,14 +221,14 @@ test('nothing is stored from a dump that is damaged after good keys', async (t) 
   const good = [database(0), ...Array.from({ length: 600 }, (_, at) => typed(0, `k${at}`, text('v')))];
   const whole = saved(...good);
   const faults = [
-    [saved(...good, typed(99, 'key', text('value'))), /a value of type 99/],
-    [saved(...good, Buffer.of(246)), /a record with opcode 246/],
+    [saved(...good, typed(99, 'key', text('value'))), /unknown value type 99/],
+    [saved(...good, Buffer.of(246)), /unknown opcode 246/],
     [saved(...good, typed(32, 'hash', lengths(3))), /template 3/],
-    [whole.subarray(0, -3), /not whole/],
+    [whole.subarray(0, -3), /is truncated/],
     [Buffer.concat([whole.subarray(0, -8), int64(1)]), /checksum is wrong/],
     [Buffer.concat([whole, whole]), /more data follows/],
     [Buffer.concat([whole, Buffer.alloc(70_000), whole]), /more data follows/],
-    [Buffer.concat([whole, Buffer.from('*')]), /commands follow its snapshot/],
+    [Buffer.concat([whole, Buffer.from('*')]), /commands after its snapshot/],
     [Buffer.from('VCS\x01\x01\x00\x01'), /Valkey compressed/],
   ] as const;
   for (const [bytes, message] of faults) {
@@ -247,7 +247,7 @@ test('a dump of an unknown version is read if all its records are known, also wi
 test('the names of skipped keys are bounded in number and length, and cannot control a terminal', async (t) => {
   const names = ['\x1b[2J\x9b', 'x'.repeat(300), ...Array.from({ length: 23 }, (_, at) => `set${at}`)];
   const { err } = await imported(saved(...names.map((name) => typed(11, name, text('packed')))));
-  t.true(err.includes(`left out: 25 of type set\n  "\\u001b[2J\\x9b", "${'x'.repeat(100)}"..., "set0", `), err);
+  t.true(err.includes(`skipped 25 keys of type set\n  "\\u001b[2J\\x9b", "${'x'.repeat(100)}"..., "set0", `), err);
   t.true(err.includes('"set17" and 5 more (--redis-left-out FILE lists all)\n'), err);
 });
 
@@ -274,7 +274,7 @@ test('the list of keys that are left out overwrites an earlier list, and no othe
     for (const content of [dump, Buffer.from('{"key":"a","value":"1"}\n')]) {
       writeFileSync(path, content);
       const { err, stored } = await imported(dump, '--redis-left-out', path);
-      t.regex(err, /would overwrite .*data, which is no such list/);
+      t.regex(err, /would overwrite .*data, which has other content/);
       t.deepEqual([stored, readFileSync(path)], [{}, content]);
     }
   }));

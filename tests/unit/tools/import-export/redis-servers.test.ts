@@ -65,7 +65,7 @@ for (const server of servers) {
       const expected = [...others, { key: 'elsewhere', database: 3, type: 'string', reason: 'database' }];
       t.deepEqual(linesOf(list).sort(), expected.map((one) => JSON.stringify(one)).sort());
       for (const { key } of expected) t.true(err.includes(`"${key}"`), `${key} in: ${err}`);
-      t.is(err.includes('left out: the function libraries (1)'), server !== 'redis-6.2', err);
+      t.is(err.includes("skipped the dump's function libraries (1)"), server !== 'redis-6.2', err);
     }));
 
   test(`${server}: the dump of a cluster node without checksum is imported`, async (t) => {
@@ -119,8 +119,8 @@ test('a base file is imported if no later commands accompany it, and an empty in
     truncateSync(increment);
     const { code, err, stored } = await imported([base]);
     t.deepEqual([code, stored], [0, strings], err);
-    t.regex(err, /base of an append-only file: it has no write that came after/);
-    t.regex((await imported([increment])).err, /BAD_REQUEST: this is an incremental part/);
+    t.regex(err, /base of an append-only file, so it lacks all writes since/);
+    t.regex((await imported([increment])).err, /BAD_REQUEST: cannot import an incremental part/);
   }));
 
 test('piped input beyond the limit in memory is kept in a file without a name', (t) =>

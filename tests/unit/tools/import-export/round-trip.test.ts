@@ -94,22 +94,22 @@ const importText = async (text: string, format: ExportFormat) => {
 test('a mistake in NDJSON is named with its line', async (t) => {
   const good = '{"key":"a","value":"b"}\n';
   for (const [bad, message] of [
-    ['{"key":', /line 3: not JSON/],
-    ['{"value":"x"}', /line 3: there is no "key"/],
-    ['{"key":"x"}', /line 3: there is no "value"/],
-    ['{"key":true,"value":"x"}', /line 3: no key: true/],
+    ['{"key":', /line 3: invalid JSON/],
+    ['{"value":"x"}', /line 3: the field "key" .* is missing/],
+    ['{"key":"x"}', /line 3: the field "value" .* is missing/],
+    ['{"key":true,"value":"x"}', /line 3: the key field key must be a string or a number, not true/],
     ['null', /line 3: /],
     ['[1]', /line 3: /],
     ['"text"', /line 3: /],
     ['{"keyB64":"!!","value":"x"}', /line 3: .*base64/],
-    ['{"keyB64":7,"key":"x","value":"x"}', /line 3: "keyB64" is base64, not 7/],
-    ['{"key":"x","value":"x","valueB64":"eQ=="}', /line 3: "value" and "valueB64" say different things/],
-    ['{"key":"x","value":{},"valueB64":"eQ=="}', /line 3: "value" and "valueB64" say different things/],
+    ['{"keyB64":7,"key":"x","value":"x"}', /line 3: "keyB64" must be a base64 string, not 7/],
+    ['{"key":"x","value":"x","valueB64":"eQ=="}', /line 3: "value" and "valueB64" have different contents/],
+    ['{"key":"x","value":{},"valueB64":"eQ=="}', /line 3: "value" and "valueB64" have different contents/],
     ['{"key":"x","value":"x","valeuB64":"eQ=="}', /line 3: unknown field valeuB64; did you mean valueB64\?/],
-    ['{"key":"x","Key":"x","value":"x"}', /line 3: there are two fields key/],
+    ['{"key":"x","Key":"x","value":"x"}', /line 3: the field key occurs twice/],
     ['{"key":"x","value":"x","ttl":"soon"}', /line 3: ttl: invalid duration: soon/],
-    ['{"key":"x","value":"x","ttl":"1h","ttlMs":5}', /line 3: ttlMs and ttl: one of them/],
-    ['{"key":"x","value":"x","expiresAtMs":"tomorrow"}', /line 3: expiresAtMs is a whole number/],
+    ['{"key":"x","value":"x","ttl":"1h","ttlMs":5}', /line 3: ttlMs and ttl cannot be combined/],
+    ['{"key":"x","value":"x","expiresAtMs":"tomorrow"}', /line 3: expiresAtMs must be a whole number/],
     ['{"key":"x","value":"x","__proto__":{}}', /line 3: unknown field __proto__/],
   ] as const) {
     const { code, err } = await importText(`${good}\n${bad}\n${good}`, 'ndjson');
@@ -171,13 +171,13 @@ test('a column without a name holds the numbers of rows', async (t) => {
 test('a mistake in CSV is named with its line', async (t) => {
   for (const [text, message] of [
     ['key,value\na,b\nc\n', /line 3/],
-    ['value\na\n', /line 2: there is no "key"/],
+    ['value\na\n', /line 2: the field "key" .* is missing/],
     ['key,vaule\na,b\n', /line 2: unknown field vaule; did you mean value\?/],
-    ['key,value\na,b,c\n', /line 2: 3 cells for the columns "key", "value"/],
-    ['key,value,key\na,b,c\n', /line 1: two columns are called "key"/],
+    ['key,value\na,b,c\n', /line 2: the row has 3 cells, but the columns are "key", "value"/],
+    ['key,value,key\na,b,c\n', /line 1: two columns are named "key"/],
     ['key,value,encoding\na,b,rot13\n', /line 2: unknown encoding rot13/],
     ['key,value,encoding\na,b,utf8\n!!,b,base64\n', /line 3: .*base64/],
-    ['key,value\n"a,b\n', /line 2: not CSV/],
+    ['key,value\n"a,b\n', /line 2: invalid CSV/],
   ] as const) {
     const { code, err } = await importText(text, 'csv');
     t.is(code, 2, `${text}: ${err}`);

@@ -53,7 +53,7 @@ test('an export says where it begins and ends, and an import notices that the en
     t.is(whole.code, 0, whole.err);
     const part = await from(all.slice(0, -1).join('\n'));
     t.is(part.code, 2);
-    t.regex(part.err, /the file is the beginning of an export: after 2 records the rest is missing/);
+    t.regex(part.err, /the export is truncated after 2 records/);
   }
 });
 
@@ -82,7 +82,7 @@ test('TTLs round-trip in every format, and expired keys are left out', async (t)
     const { client, err } = await from(out.toString());
     t.deepEqual([...client.entries.keys()], ['session']);
     t.true(Math.abs((client.entries.get('session')?.expiresAtMs ?? 0) - endsAtMs) < 5000);
-    t.regex(err, /left out: 1 key whose time to live was over/);
+    t.regex(err, /skipped 1 key whose TTL had expired/);
   }
 });
 
@@ -114,7 +114,7 @@ test('an error says what is stored and how to resume', async (t) => {
   t.is(client.entries.size, 1300);
   t.regex(
     err,
-    /stopped: 1,300 records stored, all before line 1,301\. To import the file again is safe; --from-line 1301/,
+    /stopped: 1,300 records stored, all before line 1,301\. It is safe to import the file again, or to correct line 1301 and continue with --from-line 1301/,
   );
   const rest = await from(`${lines(1300, 'other')}{"key":"new","value":"1"}\n`, ['--from-line', '1301'], client);
   t.is(rest.code, 0);
@@ -130,7 +130,10 @@ test('invalid records are put aside verbatim, with the heading, and can be read 
   t.is(code, 0, err);
   t.deepEqual([...client.entries.keys()], ['a', 'c']);
   t.is(readFileSync(path, 'utf8'), `key,value\nb,1,2\n,2\n${'x'.repeat(101)},3\n`);
-  t.regex(err, /3 records put aside in .*\n.*line 4: 3 cells.*\n.*line 3: the key is empty.*\n.*line 5: key too long/);
+  t.regex(
+    err,
+    /3 records rejected and written to .*\n.*line 4: the row has 3 cells.*\n.*line 3: the key is empty.*\n.*line 5: key too long/,
+  );
   const nowhere = await from('key,value\n,1\n', ['--skip-errors', join(directory, 'nowhere', 'bad.csv')]);
   t.is(nowhere.code, 2);
   t.regex(nowhere.err, /cannot write .*bad\.csv: ENOENT/);
@@ -150,21 +153,22 @@ test('the last record of a key wins, whichever batch arrives first', async (t) =
   t.deepEqual(new Set([...client.entries.values()].map(({ value }) => value.toString())), new Set(['last']));
   const kept = await from(`${lines(600, 'first')}${lines(600, 'second')}`, ['--if-absent'], new Slow());
   t.deepEqual(new Set([...kept.client.entries.values()].map(({ value }) => value.toString())), new Set(['first']));
-  t.regex(kept.err, /left as they were: 600 keys/);
+  t.regex(kept.err, /skipped 600 keys that already existed/);
 });
 
-test('--dry-run says what would be stored and sends no request', async (t) => {
-  const { client, out, requests, code } = await from('key;value\na;1\nb;2\n', ['--dry-run']);
+test('--dry-run says what would be stored, and needs no cluster', async (t) => {
+  const { client, out, err, code } = await from('key;value\na;1\nb;2\n', ['--dry-run']);
   t.is(code, 0);
   t.is(out.toString(), 'a table with semicolons: 2 records, 4 B\n  "a" = "1"\n  "b" = "2"\n');
   t.is(client.entries.size, 0);
-  t.is(requests.length, 0);
+  t.deepEqual(client.calls, []);
+  t.regex(err, /^only the file was checked, not the bucket: there is no cluster$/m);
 });
 
 test('prefixes select keys and are prepended to them', async (t) => {
   const { client, err } = await from(lines(12), ['--prefix', 'k1', '--add-prefix', 'old/']);
   t.deepEqual([...client.entries.keys()], ['old/k1', 'old/k10', 'old/k11']);
-  t.regex(err, /left out: 9 keys that begin otherwise/);
+  t.regex(err, /skipped 9 keys outside --prefix/);
 });
 
 test('an import that is stopped says how to resume', async (t) => {
@@ -228,10 +232,10 @@ test('the advice at a line above the record limit works, and the error does not 
   const client = new FakeClient();
   const { code, err } = await kvctl(['import', path], { client });
   t.is(code, 2);
-  t.regex(err, /1 record stored, all before line 2\..*--from-line 2 goes on from there, once line 2 is repaired\n/);
+  t.regex(err, /1 record stored, all before line 2\..*correct line 2 and continue with --from-line 2\n/);
   t.regex(
     err,
-    /line 2: longer than any record.* --from-line 3 begins after this line \(the records stored so far remain\)\n$/,
+    /line 2: the record is longer than the maximum.* --from-line 3 to start after this line \(the records stored so far remain\)\n$/,
   );
 
   writeFileSync(path, `${first}{"key":"b","value":"2"}\n${last}`);
@@ -246,8 +250,11 @@ test('--from-line skips lines above the record limit, and counts each as one row
   const client = new FakeClient();
   const { code, err } = await kvctl(['import', path, '--from-line', '3'], { client });
   t.deepEqual([code, client.entries.size, client.valueOf('c')?.toString()], [0, 1, '3']);
-  t.regex(err, /read 3 rows: 1 stored, .* 2 left out \(before --from-line\)/);
-  t.regex((await from(text, ['--from-line', '2'])).err, /^nothing was stored$.*line 2: longer than any record/ms);
+  t.regex(err, /read 3 rows: 1 stored, .* 2 skipped \(before --from-line\)/);
+  t.regex(
+    (await from(text, ['--from-line', '2'])).err,
+    /^nothing was stored$.*line 2: the record is longer than the maximum/ms,
+  );
 });
 
 test('after a fault in the input, the advice to resume asks for the repair first', async (t) => {
@@ -258,9 +265,6 @@ test('after a fault in the input, the advice to resume asks for the repair first
   ] as const;
   for (const [text, what] of inputs) {
     const { err } = await from(text);
-    t.regex(
-      err,
-      new RegExp(`goes on from there, once ${what} is repaired\n.*\\(the records stored so far remain\\)\n$`),
-    );
+    t.regex(err, new RegExp(`correct ${what} and continue with --from-line \\d+\n.*\\(the records stored so far remain\\)\n$`));
   }
 });

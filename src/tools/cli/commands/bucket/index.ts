@@ -10,6 +10,7 @@ import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Command, flag, optionalText, text } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { nameArgument } from '../../parts/bucket-settings.js';
+import { warnOfTextInBucket } from '../../parts/text-numbers.js';
 
 export const index: Command = {
   command: 'index <name> <as> [on]',
@@ -38,22 +39,27 @@ export const index: Command = {
     const isDropped = flag(args, 'drop');
     if (isDropped === (path !== undefined)) {
       const message = isDropped
-        ? 'with --drop there is no path'
-        : "say what the index is over, such as '$.email' or key:2; --drop takes it away";
+        ? '--drop cannot be combined with a path. Give only the bucket and the name of the index'
+        : "a path is required, such as '$.email' or key:2. To remove the index, use --drop";
       throw new RingraftError('BAD_REQUEST', message);
     }
     const isUnique = flag(args, 'unique');
     if (isUnique && path !== undefined) return makeUnique(context, { name, index: indexName, on: path });
-    if (isUnique) throw new RingraftError('BAD_REQUEST', '--drop takes the index away, unique or not');
+    if (isUnique)
+      throw new RingraftError(
+        'BAD_REQUEST',
+        '--drop cannot be combined with --unique. --drop alone also removes a unique index',
+      );
     const client = await context.connect();
     const order = path === undefined ? { op: 'dropIndex' as const } : { op: 'createIndex' as const, on: path };
     const request = { ...order, name, index: indexName };
     const { bucket, epoch } = await runBucketCommand(client, request, timeoutMs);
     const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket) };
     const line = isDropped
-      ? `bucket ${name} has no index ${indexName} any more (epoch ${epoch})\n`
-      : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} says how far it is (epoch ${epoch})\n`;
+      ? `dropped index ${indexName} of bucket ${name} (epoch ${epoch})\n`
+      : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} shows the progress (epoch ${epoch})\n`;
     await write(io.out, context.args.output === 'json' ? json(data) : line);
+    if (path !== undefined) await warnOfTextInBucket(context, name, path);
     return exitCodes.ok;
   },
 };
@@ -69,5 +75,6 @@ async function makeUnique(context: Context, order: UniqueIndexCommand): Promise<
   const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket) };
   const line = `index ${order.index} of bucket ${order.name} is unique (epoch ${epoch})\n`;
   await write(io.out, context.args.output === 'json' ? json(data) : line);
+  await warnOfTextInBucket(context, order.name, order.on);
   return exitCodes.ok;
 }

@@ -1,0 +1,31 @@
+/** Writes the user's import command again with other options, so that a message can offer it for pasting. */
+import { shellWord } from '../../../base/text/index.js';
+import type { AddedOptions } from '../../import-export/index.js';
+import { type Arguments, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+
+/** The options that `typedNames` lacks: those with a fixed set of values, and the switches. */
+const choices = ['format', 'quoting', 'output', 'consistency', 'key-encoding', 'value-encoding'];
+const switches = ['header', 'decimal-comma', 'if-absent', 'dry-run'];
+
+/** Error output often ends up in logs. */
+const withoutLogins = (urls: string): string => urls.replace(/(^|,|\/\/)[^/,]*@/g, '$1***@');
+
+function wordsOf(name: string, value: unknown): readonly string[] {
+  if (value === undefined || (name.endsWith('-encoding') && value === 'utf8')) return [];
+  if (typeof value === 'boolean') return [value ? `--${name}` : `--no-${name}`];
+  const text = name.endsWith('server') ? withoutLogins(String(value)) : String(value);
+  if (name === 'delimiter' && text === '\t') return ['--delimiter tab'];
+  if (text.startsWith('-')) return [`--${name}=${shellWord(text)}`];
+  return [`${name === 'bucket' ? '-b' : `--${name}`} ${shellWord(text)}`];
+}
+
+export function importCommandLine(context: Context, args: Arguments, added: AddedOptions): string {
+  const inCamelCase = (name: string): string => name.replace(/-(\w)/g, (_, letter: string) => letter.toUpperCase());
+  const typed = [...(context.args.typedNames ?? []), ...choices, ...switches].filter((name) => name !== 'file');
+  const options = { ...Object.fromEntries(typed.map((name) => [name, args[inCamelCase(name)]])), ...added };
+  const path = optionalText(args, 'file');
+  const file = path === undefined ? [] : [shellWord(/^-./.test(path) ? `./${path}` : path)];
+  const words = Object.entries(options).flatMap(([name, value]) => wordsOf(name, value));
+  return ['kvctl import', ...file, ...words].join(' ');
+}

@@ -1,0 +1,203 @@
+/**
+ * The client of a dry run. The importer writes to it as to a cluster, and gets the refusals that the cluster would give.
+ *
+ * Invariant: it sends only reads. Even a write whose condition cannot hold could evict keys from a cache.
+ */
+import { emptyBytes, isRingraftError, mapKey, RingraftError } from '../../base/index.js';
+import type {
+  BatchOperation,
+  Change,
+  Key,
+  KeyClient,
+  RingRange,
+  Settled,
+  WriteOptions,
+} from '../../client/core/index.js';
+import { isKeptUnique, largePayloadBytes, type MapBucket, usualValueBytes } from '../../protocol/wire/index.js';
+import { type Limits, refusalByLimits, type Write } from './dry-run-limits.js';
+import { QuotaForecast } from './dry-run-quota.js';
+import { UniqueForecast } from './dry-run-unique.js';
+import type { ImportClient } from './record.js';
+
+export type DryRunTarget = Limits & {
+  readonly client: Pick<KeyClient, 'getMany' | 'exists' | 'scan' | 'find'>;
+  readonly bucket: MapBucket;
+  /** Undefined with an application's login. */
+  readonly shards: readonly RingRange[] | undefined;
+  readonly timeoutMs: number;
+};
+
+const bytesOf = (key: Key): Buffer => (Buffer.isBuffer(key) ? key : Buffer.from(key));
+
+function valuesOf(change: Change | BatchOperation): readonly Key[] {
+  if ('members' in change) return change.members;
+  if ('member' in change) return [change.member];
+  return ['value' in change ? change.value : emptyBytes];
+}
+
+function writeOf(operation: BatchOperation): Write {
+  const { ttlMs = 0, ifAbsent = false, field } = (operation.options ?? {}) as WriteOptions;
+  const changes = 'changes' in operation ? operation.changes : [];
+  return {
+    key: bytesOf(operation.key),
+    values: (changes.length > 0 ? changes.flatMap(valuesOf) : valuesOf(operation)).map(bytesOf),
+    fields: [field, ...changes.map((change) => change.field)].filter((name) => name !== undefined).map(bytesOf),
+    ttlMs: changes.reduce((longest, change) => Math.max(longest, ('ttlMs' in change && change.ttlMs) || 0), ttlMs),
+    ifAbsent,
+  };
+}
+
+/** The operations of one leaderless record all go to the same key, and count against its limits together. */
+const joined = (writes: readonly Write[]): Write => ({
+  ...(writes[0] as Write),
+  values: writes.flatMap(({ values }) => values),
+  fields: writes.flatMap(({ fields }) => fields),
+  ttlMs: writes.reduce((longest, { ttlMs }) => Math.max(longest, ttlMs), 0),
+});
+
+const pairOf = ({ key, values: [value = emptyBytes] }: Write) => ({ key, value });
+
+export class DryRunClient implements ImportClient {
+  /** What the real import may refuse although the dry run does not. */
+  readonly unchecked = new Set<string>();
+  private readonly quota: QuotaForecast | undefined;
+  private readonly indexes: readonly UniqueForecast[];
+  /** The size of each key that would have been written. It is kept only for a quota or `ifAbsent`. */
+  private readonly writtenBytes = new Map<string, number>();
+  private longestAcceptedKey = 0;
+  private shortestRefusedKey: { readonly bytes: number; readonly error: Error } | undefined;
+  /** The calls are checked one after another, because each depends on the writes before it. */
+  private previous: Promise<unknown> | undefined;
+
+  /** Without a target, only the limits of every cluster are checked. */
+  constructor(private readonly target: DryRunTarget | undefined) {
+    const bucket = target?.bucket;
+    this.quota = bucket?.maxBytes === undefined ? undefined : new QuotaForecast(bucket, target?.shards);
+    this.indexes = bucket?.indexes?.filter(isKeptUnique).map((index) => new UniqueForecast(bucket.name, index)) ?? [];
+    if (bucket === undefined) return;
+    if (target?.shards === undefined) this.unchecked.add('whether this login may write');
+    if (bucket.merging !== undefined && bucket.merging.kind !== 'newest') {
+      this.unchecked.add('whether the values merge with those that the keys already have');
+    }
+    if (this.quota === undefined) return;
+    if (bucket.history !== undefined || bucket.ordered)
+      this.unchecked.add('the exact part of the quota that versions use');
+    if (target?.shards === undefined && !bucket.ordered) this.unchecked.add("each shard's share of the quota");
+  }
+
+  /** The current value of a counter changes only the amount of the increment. */
+  readonly get: ImportClient['get'] = async () => undefined;
+
+  readonly lookUp: ImportClient['lookUp'] = async () => ({ context: '' });
+
+  readonly putMany: ImportClient['putMany'] = (bucket, pairs, options = {}) =>
+    this.batch(
+      bucket,
+      pairs.map(([key, value]): BatchOperation => ({ op: 'put', key, value, options })),
+    );
+
+  readonly batch: ImportClient['batch'] = async (_bucket, operations) => {
+    const writes = operations.map(writeOf);
+    const isOneKey = writes.length > 1 && writes.every(({ key }) => key.equals((writes[0] as Write).key));
+    this.previous ??= this.measureQuota();
+    const checked = this.previous.then(() => this.check(isOneKey ? [joined(writes)] : writes));
+    this.previous = checked;
+    const errors = await checked;
+    return writes.map((_, at): Settled<unknown> => {
+      const error = errors[isOneKey ? 0 : at];
+      return error === undefined ? { ok: true, result: undefined } : { ok: false, error };
+    });
+  };
+
+  private async measureQuota(): Promise<void> {
+    if (this.target === undefined) return;
+    const { client, timeoutMs } = this.target;
+    await this.unlessDenied(this.quota?.measure(client, timeoutMs), 'how much of the quota is already used');
+  }
+
+  /** A login that is limited to some keys may write them, but may not read the whole bucket. */
+  private async unlessDenied(reading: Promise<void> | undefined, what: string): Promise<void> {
+    try {
+      await reading;
+    } catch (error) {
+      if (!isRingraftError(error, 'DENIED')) throw error;
+      this.unchecked.add(what);
+    }
+  }
+
+  private async check(writes: readonly Write[]): Promise<readonly (Error | undefined)[]> {
+    const { target } = this;
+    const errors: (Error | undefined)[] = writes.map((write) => refusalByLimits(write, target ?? {}));
+    if (target === undefined) return errors;
+    for (const [at, write] of writes.entries()) {
+      if (write.key.length > this.longestAcceptedKey) errors[at] ??= await this.refusalOfKey(target, write.key);
+      if (errors[at] === undefined) this.noteUnknownLimit(target, write);
+    }
+    const valid = writes.filter((_, at) => errors[at] === undefined);
+    const stored = await this.storedBytes(target, valid);
+    for (const index of this.indexes) {
+      const lookups = index.lookUp(target.client, valid.map(pairOf), target.timeoutMs);
+      await this.unlessDenied(lookups, 'the unique values of the stored keys');
+    }
+    return writes.map((write, at) => errors[at] ?? this.apply(write, stored.get(write)));
+  }
+
+  /** Only the nodes know `limits.maxKeyBytes`, and they apply it to reads too. */
+  private async refusalOfKey({ client, bucket, timeoutMs }: DryRunTarget, key: Buffer): Promise<Error | undefined> {
+    if (key.length >= (this.shortestRefusedKey?.bytes ?? Number.POSITIVE_INFINITY))
+      return this.shortestRefusedKey?.error;
+    try {
+      await client.exists(bucket.name, key, { timeoutMs });
+      this.longestAcceptedKey = key.length;
+      return undefined;
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      if (error.code === 'TOO_LARGE') this.shortestRefusedKey = { bytes: key.length, error };
+      return error;
+    }
+  }
+
+  private noteUnknownLimit({ configured, maxPayloadBytes = 0 }: DryRunTarget, { values }: Write): void {
+    if (configured !== undefined) return;
+    const isDoubtful = maxPayloadBytes < largePayloadBytes && values.some(({ length }) => length > usualValueBytes);
+    if (isDoubtful)
+      this.unchecked.add('values above 512 KiB, which the nodes refuse unless limits.maxValueBytes allows them');
+    else this.unchecked.add("a lower limits.maxValueBytes in the nodes' configuration");
+  }
+
+  /**
+   * Reads the size of each existing key, if it matters. For an application it always reads, to learn which keys the login
+   * may use.
+   */
+  private async storedBytes(
+    target: DryRunTarget,
+    writes: readonly Write[],
+  ): Promise<ReadonlyMap<Write, number | Error>> {
+    const { client, bucket, shards, timeoutMs } = target;
+    const needed = writes.filter(({ ifAbsent }) => ifAbsent || this.quota !== undefined || shards === undefined);
+    const keys = needed.map(({ key }) => key);
+    const outcomes = keys.length === 0 ? [] : await client.getMany(bucket.name, keys, { timeoutMs });
+    const sizes = outcomes.map((outcome, at) => {
+      const write = needed[at] as Write;
+      if (!outcome.ok) return [write, outcome.error] as const;
+      return [write, outcome.result === undefined ? 0 : write.key.length + outcome.result.value.length] as const;
+    });
+    return new Map<Write, number | Error>(sizes);
+  }
+
+  /** `stored` is the size of the key with its value in the bucket, or 0 if it does not exist. */
+  private apply(write: Write, stored: number | Error = 0): Error | undefined {
+    if (typeof stored !== 'number') return stored;
+    const pair = pairOf(write);
+    const name = mapKey(pair.key);
+    const oldBytes = this.writtenBytes.get(name) ?? stored;
+    if (write.ifAbsent && oldBytes > 0) return new RingraftError('CONFLICT', 'the key already exists');
+    const bytes = pair.key.length + pair.value.length;
+    const duplicate = this.indexes.map((index) => index.refusalOf(pair)).find((error) => error !== undefined);
+    const refusal = duplicate ?? this.quota?.admit(pair.key, bytes, oldBytes);
+    if (refusal !== undefined) return refusal;
+    for (const index of this.indexes) index.add(pair);
+    if (write.ifAbsent || this.quota !== undefined) this.writtenBytes.set(name, bytes);
+    return undefined;
+  }
+}

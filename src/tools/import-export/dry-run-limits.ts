@@ -1,0 +1,96 @@
+/** The refusals of a write that follow from its size, its TTL and the bucket's settings. They mirror the nodes' checks. */
+import { isOrderedKey, RingraftError } from '../../base/index.js';
+import { counted, formatCount } from '../../base/text/index.js';
+import {
+  entryOverheadBytes,
+  largePayloadBytes,
+  type MapBucket,
+  maxLargeValueBytes,
+  maxOrdinaryValueBytes,
+  maxTtlMs,
+  needsPayloadWords,
+  payloadForLeaderlessKey,
+  payloadForValue,
+  usualValueBytes,
+} from '../../protocol/wire/index.js';
+
+/** What a record writes to one key. In a leaderless bucket of sets or maps, `values` are the members and fields. */
+export type Write = {
+  readonly key: Buffer;
+  readonly values: readonly Buffer[];
+  readonly fields: readonly Buffer[];
+  readonly ttlMs: number;
+  readonly ifAbsent: boolean;
+};
+
+/** An undefined limit is unknown. */
+export type Limits = {
+  readonly bucket?: MapBucket | undefined;
+  /** The `max_payload` of the NATS server. */
+  readonly maxPayloadBytes?: number | undefined;
+  /** The `limits` in the nodes' configuration. */
+  readonly configured?: { readonly maxValueBytes?: number | undefined } | undefined;
+};
+
+/** No configuration allows a longer key. */
+const maxKeyBytes = 65_535;
+const maxFieldBytes = 1024;
+const maxSiblings = 64;
+
+const invalid = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+const tooLarge = (what: string, bytes: number, limit: string): RingraftError =>
+  new RingraftError('TOO_LARGE', `the ${what} has ${counted(bytes, 'byte')}, ${limit}`);
+
+const beyond = (limitBytes: number, source: string): string => `but ${source} is ${counted(limitBytes, 'byte')}`;
+
+function refusalOfValue(bytes: number, { bucket, maxPayloadBytes, configured }: Limits): RingraftError | undefined {
+  const limits = [
+    [bucket?.maxValueBytes || undefined, `the maximum of bucket ${bucket?.name} (--max-value)`],
+    [configured?.maxValueBytes, "the nodes' maximum (limits.maxValueBytes)"],
+    [maxLargeValueBytes, 'the maximum'],
+  ] as const;
+  for (const [limit, source] of limits) {
+    if (limit !== undefined && bytes > limit) return tooLarge('value', bytes, beyond(limit, source));
+  }
+  if (maxPayloadBytes === undefined || maxPayloadBytes >= largePayloadBytes) return undefined;
+  const hasDefaultLimit = configured !== undefined && configured.maxValueBytes === undefined;
+  if (bytes <= (hasDefaultLimit ? usualValueBytes : maxOrdinaryValueBytes) && bytes < maxPayloadBytes) return undefined;
+  const neededBytes = Math.max(payloadForValue(bytes, bucket?.merging !== undefined), 2 * bytes);
+  return tooLarge('value', bytes, `which ${needsPayloadWords(neededBytes)}`);
+}
+
+function refusalOfLeaderless({ values, fields, ifAbsent }: Write, limits: Limits): RingraftError | undefined {
+  const { bucket, maxPayloadBytes = Number.POSITIVE_INFINITY } = limits;
+  if (bucket?.merging === undefined) return undefined;
+  if (ifAbsent) return invalid(`--if-absent cannot be used with bucket ${bucket.name}, because it is leaderless`);
+  const field = fields.find(({ length }) => length > maxFieldBytes);
+  if (field !== undefined)
+    return invalid(`the name of a field has ${field.length} bytes, ${beyond(maxFieldBytes, 'the maximum')}`);
+  if (bucket.merging.kind === 'siblings' && values.length > maxSiblings) {
+    return new RingraftError(
+      'CONFLICT',
+      `the key has ${formatCount(values.length)} siblings, but the maximum is ${maxSiblings}`,
+    );
+  }
+  const bytes = values.reduce((sum, { length }) => sum + length + entryOverheadBytes, 0);
+  const neededBytes = payloadForLeaderlessKey(bytes);
+  return neededBytes > maxPayloadBytes
+    ? tooLarge('leaderless key', bytes, `which ${needsPayloadWords(neededBytes)}`)
+    : undefined;
+}
+
+export function refusalByLimits(write: Write, limits: Limits): RingraftError | undefined {
+  const { key, values, ttlMs } = write;
+  const { bucket } = limits;
+  if (bucket?.mirror !== undefined && bucket.merging === undefined) {
+    return invalid(`bucket ${bucket.name} is a mirror, and accepts no writes before \`kvctl mirror promote\``);
+  }
+  if (key.length > maxKeyBytes) return tooLarge('key', key.length, beyond(maxKeyBytes, 'the highest possible limit'));
+  if (bucket?.ringTag === undefined && isOrderedKey(key)) {
+    return invalid('the key begins with the bytes 7b ff fe fd fc, which are reserved');
+  }
+  if (ttlMs > maxTtlMs) return invalid('the TTL must be at most ten years');
+  const longest = values.reduce((bytes, { length }) => Math.max(bytes, length), 0);
+  return refusalOfValue(longest, limits) ?? refusalOfLeaderless(write, limits);
+}

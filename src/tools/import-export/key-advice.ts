@@ -1,0 +1,46 @@
+/** Chooses a key column from the first rows of a file, and gives the command that imports the file with it. */
+import { counted } from '../../base/text/index.js';
+import { quoted } from './record.js';
+
+/** Options by their names without dashes. `true` stands for a switch. */
+export type AddedOptions = Readonly<Record<string, string | true>>;
+
+export type Advising = {
+  /** Returns the user's command line, quoted for a shell, with these options added or replaced. */
+  readonly commandWith?: ((options: AddedOptions) => string) | undefined;
+};
+
+/** The first cells of a column or field. Undefined stands for a cell that cannot be a key. */
+export type SampledColumn = { readonly name: string; readonly cells: readonly (string | undefined)[] };
+
+/** The names that suggest a key, best first. */
+const keyNames = [/^(key|_?id|uuid|guid)$/i, /([\W_](id|ID|Id)|[a-z](ID|Id))$|^(sku|slug|isbn)$/, /code|name$|mail/i];
+
+function rankOf({ name }: SampledColumn): number {
+  const rank = keyNames.findIndex((pattern) => pattern.test(name.slice(name.lastIndexOf('.') + 1)));
+  return rank < 0 ? keyNames.length : rank;
+}
+
+const isUnique = ({ name, cells }: SampledColumn): boolean =>
+  name !== '' && cells.every((cell) => Boolean(cell?.trim())) && new Set(cells).size === cells.length;
+
+/** Ends a message with a command on a line of its own. */
+export const toRun = ({ commandWith }: Advising, options: AddedOptions): string =>
+  commandWith === undefined ? '' : `, run:\n  ${commandWith(options)}`;
+
+/** `noun` is what the format calls a column. `others` are the options that the file needs besides `--key`. */
+export function keyAdvice(
+  columns: readonly SampledColumn[],
+  noun: 'column' | 'field',
+  advising: Advising,
+  others: AddedOptions = {},
+): string {
+  const [best] = columns.filter(isUnique).sort((a, b) => rankOf(a) - rankOf(b));
+  if (best === undefined) {
+    const command = toRun(advising, { ...others, key: noun.toUpperCase() });
+    return `No ${noun} is filled and different in every row, and rows with the same key replace each other. After choosing one${command}`;
+  }
+  const rows = best.cells.length;
+  const evidence = rows > 1 ? `, which is unique in the first ${counted(rows, 'row')}` : '';
+  return `To take the keys from ${noun} ${quoted(best.name)}${evidence}${toRun(advising, { ...others, key: best.name })}`;
+}

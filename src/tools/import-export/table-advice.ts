@@ -1,0 +1,53 @@
+/** Finds the options that a table without a key column needs. */
+import { type AddedOptions, type Advising, keyAdvice } from './key-advice.js';
+import { isComment, type Layout, namedWidth, type TableOptions, type TopRow, usualWidth } from './table-layout.js';
+import { rowAt } from './table-rows.js';
+
+const maxSampledColumns = 200;
+
+/** Years are common as column names, so they are no sign of a data row. */
+const hasNumber = ({ names }: TopRow): boolean =>
+  names.some((name) => /^[+-]?\d[\d.,]*$/.test(name) && !/^(19|20)\d\d$/.test(name));
+
+export type TableAdvice = { readonly header: TopRow | undefined; readonly text: string };
+
+/**
+ * Without `--key` no column name confirms the header, so the first row that is as wide as the table is taken for it.
+ * Returns undefined if there is no table of several columns, or if two columns have the same name.
+ */
+export function tableKeyAdvice(layout: Layout, options: TableOptions & Advising): TableAdvice | undefined {
+  const { topRows, heading } = layout;
+  const rows = topRows.filter((row) => !isComment(row));
+  const width = usualWidth(rows);
+  const isAsWide = (row: TopRow, below = row): boolean =>
+    row.cells.length >= width && 2 * namedWidth(row) > namedWidth(below);
+  const isChosen = heading === undefined || options.hasHeading === true || options.skipLines !== undefined;
+  const first = isChosen ? (heading ?? rows[0]) : (rows.find((row, at) => isAsWide(row, rows[at + 1])) ?? heading);
+  if (first === undefined || layout.names.length === 1) return undefined;
+  const above = topRows[topRows.indexOf(first) - 1];
+  const isCommentedHeader = !isChosen && above !== undefined && /^#\w/.test(above.source) && isAsWide(above, first);
+  const isData = heading === undefined || (options.hasHeading === undefined && !isCommentedHeader && hasNumber(first));
+  const header = isData ? undefined : isCommentedHeader ? above : first;
+  const { delimiter } = header ?? first;
+  const cellsOf = ({ source }: TopRow) =>
+    rowAt({ text: source, isLast: true }, 0, { delimiter, quoting: options.quoting ?? 'csv' })?.cells ?? [];
+  const data = rows.filter(({ line }) => line > (header?.line ?? first.line - 1)).map(cellsOf);
+  const numbers = Array.from({ length: width }, (_, at) => String(at + 1));
+  const names = options.columns ?? header?.names ?? numbers;
+  const filled = names.filter((name) => name !== '');
+  if (new Set(filled).size < filled.length) return undefined;
+  const columns = names
+    .slice(0, maxSampledColumns)
+    .map((name, at) => ({ name, cells: data.filter(({ length }) => length > 1).map((row) => row[at] ?? undefined) }));
+  const others: AddedOptions = {
+    ...(!isChosen && first !== rows[0] && { 'skip-lines': String(first.line - 1) }),
+    ...(isData && heading !== undefined && { 'no-header': true }),
+    ...(isData && heading !== undefined && delimiter !== ',' && { delimiter: delimiter === '\t' ? 'tab' : delimiter }),
+    // A key such as 2024 could also be the number of a column.
+    ...(header?.names.some((name) => /^\d+$/.test(name)) === true && {
+      header: true,
+      'skip-lines': String(header.line - 1),
+    }),
+  };
+  return { header, text: keyAdvice(columns, 'column', options, others) };
+}

@@ -1,0 +1,113 @@
+/**
+ * Goal: the advice of an import works. Method: a shell splits the suggested command into words, and the test runs them.
+ */
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test from '#ava';
+import { FakeClient, kvctl } from '../../../support/fake-client.js';
+import { imported } from '../../../support/imported.js';
+
+const directory = mkdtempSync(join(tmpdir(), "ringraft it's $HOME "));
+test.after.always(() => rmSync(directory, { recursive: true }));
+
+function suggestedIn(err: string): readonly string[] {
+  const command = /^ {2}kvctl (import.*)$/m.exec(err)?.[1];
+  if (command === undefined) throw new Error(`no command in: ${err}`);
+  return execFileSync('sh', ['-c', `printf '%s\\0' ${command}`], { encoding: 'utf8' })
+    .split('\0')
+    .slice(0, -1);
+}
+
+const feature = (name: string): object => ({ type: 'Feature', properties: { kind: 'city', name }, geometry: null });
+const geoJson = JSON.stringify(
+  { type: 'FeatureCollection', name: 'cities', features: ['a', 'b'].map(feature) },
+  null,
+  1,
+);
+const rows = '[{"n":1,"id":"a"},{"n":2,"id":"b"}]';
+
+for (const [name, text, ...args] of [
+  ['products.csv', 'group,price,productID\nx,1,a\nx,2,b\n'],
+  ['quoted.csv', "kind,the user's $name\nx,a\nx,b\n"],
+  ['dash.csv', 'kind,-n\nx,a\nx,b\n'],
+  ['title.csv', 'Report, Q4\n\nsku,name,n\na,x,1\nb,x,1\n'],
+  ['padded title.csv', 'Report;;\nsku;name;n\na;x;1\nb;x;1\n'],
+  ['commented.tsv', '# About\n#zone\tn\na\t1\nb\t1\n'],
+  ['no header.csv', 'x;a;1,5\nx;b;1,5\n'],
+  ['told no header.csv', 'x,a,1\nx,b,1\n', '--no-header'],
+  ['years.csv', 'land,2023,2024\na,1,2\nb,3,4\n'],
+  ['key only.csv', 'key,name\na,x\nb,x\n'],
+  ['more than key and value.csv', 'key,value,note\na,1,x\nb,1,x\n'],
+  ['value only.csv', 'id,n\na,1\nb,2\n', '--value', 'n'],
+  ['colons.txt', 'id:n\na:1\nb:2\n', '--delimiter', ':', '--types', 'auto', '--format', 'csv'],
+  ['rows.ndjson', '{"n":1,"user":{"id":"a"}}\n{"n":2,"user":{"id":"b"}}\n'],
+  ['list.json', rows],
+  ['wrapped.json', `{"total":2,"result":{"items":${rows}}}`],
+  ['named rows.json', `{"people":${rows}}`, '--rows', 'people'],
+  ['two lists.json', `{"x":${rows},"y":[{"id":"c"}]}`, '--key', 'id'],
+  ['cities.geojson', geoJson],
+  ['nested key.geojson', geoJson.replace('"name": "cities",', ''), '--key', 'name'],
+  ['outer key.geojson', geoJson, '--key', 'name'],
+] as const) {
+  test(`the command that is suggested for ${name} imports its rows, with the user's other options`, async (t) => {
+    const path = join(directory, name);
+    writeFileSync(path, text);
+    const { err } = await kvctl(['-b', 'shop', 'import', path, '--add-prefix', 'a b/', '--if-absent', ...args]);
+    const client = new FakeClient();
+    const ran = await kvctl(suggestedIn(err), { client });
+    t.is(ran.code, 0, ran.err);
+    t.deepEqual([...client.entries.keys()], ['a b/a', 'a b/b'], err);
+    t.like(client.calls.at(-1), { bucket: 'shop', options: { ifAbsent: true } });
+  });
+}
+
+test('no key is suggested that would lose rows, and no password is repeated', async (t) => {
+  const { err } = await imported('a,b\nx,y\nx,y\n', ['-s', 'nats://anna:secret@fake:1', '--cluster', 'c']);
+  t.regex(err, /No column is filled and different in every row.*\n.* --key COLUMN/);
+  t.notRegex(err, /secret/);
+});
+
+test('GeoJSON is stored field by field only on request', async (t) => {
+  t.like(await imported(geoJson), { code: 2, stored: { type: undefined } });
+  t.like(await imported(geoJson, ['--format', 'map']), { code: 0, stored: { type: 'FeatureCollection' } });
+});
+
+const keysOf = async (text: string, args: string) => {
+  const { code, err, stored } = await imported(text, args.split(' '));
+  return { code, err, keys: Object.keys(stored) };
+};
+
+test('a comment is skipped if it cannot be a row, and is otherwise named', async (t) => {
+  const depots = '# Depots\nland\tdocks\tname\nNO\t4\tNorth\n# say "hi\n#@PE\tnext year\nIT\t2\tSouth\n';
+  const byName = await keysOf(depots, '--key name');
+  t.deepEqual(byName.keys, ['North', 'South']);
+  t.regex(byName.err, /2 skipped \(comment\)/);
+  const byLand = await keysOf(depots, '--key land');
+  t.deepEqual(byLand.keys, ['NO', '#@PE', 'IT']);
+  t.regex(byLand.err, /"#@PE\\tnext year" in line 5\. .* --comment '#'/);
+  t.deepEqual((await keysOf(depots, '--key land --comment #')).keys, ['NO', 'IT']);
+  const slashes = 'id,n\na,1\n// later\nb,2\n';
+  t.regex((await keysOf(slashes, '--key id')).err, /line 3: .* If "\/\/ later" is a comment, add --comment \/\//);
+  t.deepEqual((await keysOf(slashes, '--key id --comment //')).keys, ['a', 'b']);
+  t.deepEqual((await keysOf('# A\nid,n\n# x,"y\na,1\nb,2"\n', '--key id')).keys, ['a', 'b']);
+});
+
+test('a footer is named, and --to-line skips it', async (t) => {
+  for (const [footer, code] of [
+    ['(2 rows)\n', 2],
+    [',,3\n', 2],
+    ['Total,,3\n', 0],
+    ['Total,,3\nPrinted today\n', 2],
+    ['\nAll figures are estimates,,\n', 0],
+  ] as const) {
+    const text = `id,name,n\na,x,1\nb,y,2\n${footer}`;
+    const first = await keysOf(text, '--key id');
+    t.is(first.code, code, first.err);
+    const again = await keysOf(text, `--key id ${/is a footer, .*(--to-line \d+)/.exec(first.err)?.[1]}`);
+    t.deepEqual([again.code, again.keys], [0, ['a', 'b']], first.err);
+    t.regex(again.err, /\d skipped \(after --to-line\)/);
+  }
+  t.notRegex((await keysOf('id,n\nTotal,1\nb,2\n', '--key id')).err, /footer/);
+});

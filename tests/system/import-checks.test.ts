@@ -184,7 +184,7 @@ t.test('a bucket in the place of the file gets a hint', async (t) => {
   );
   t.match(await cluster.kvctl(['import', 'users', 'my rows.csv']), {
     code: 2,
-    stderr: "kvctl import -b users 'my rows.csv'",
+    stderr: 'import takes one file. Name a bucket with -b BUCKET',
   });
   for (const args of [['users', '-b', 'default'], ['others'], ['users.ndjson']]) {
     t.notMatch((await cluster.kvctl(['export', ...args])).stderr, /use -b/);

@@ -78,6 +78,7 @@ const surplusHints: Readonly<Record<string, string>> = {
   exists: 'exists takes one key. To read several, use mget',
   get: `get takes one key. ${bucketHint}, read several keys with mget, and a range with scan --start A --end B`,
   history: `history takes one key. ${bucketHint}`,
+  import: `import takes one file. ${bucketHint}`,
   revert: `revert takes a key and a revision. ${bucketHint}`,
   scan: `scan takes one prefix, and needs no cursor or MATCH. ${bucketHint}`,
   status: 'status describes the cluster. For a bucket, use kvctl bucket info NAME',

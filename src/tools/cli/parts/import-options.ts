@@ -1,11 +1,9 @@
 /** The arguments, options and examples of `kvctl import`. */
 import { importFormats, quotings } from '../../import-export/index.js';
 import type { Argv } from '../frame/yargs.js';
-import { refuseBucketBeforeFile } from './bucket-as-file.js';
 
 export const withImportOptions = (parser: Argv): Argv =>
   parser
-    .middleware(refuseBucketBeforeFile, true)
     .positional('file', { type: 'string', describe: 'Input file, optionally gzipped; - is standard input' })
     .option('format', {
       choices: importFormats,

@@ -1,6 +1,6 @@
 /** Finds the options that a table without a key column needs. */
 import { type AddedOptions, type Advising, keyAdvice } from './key-advice.js';
-import { isComment, type Layout, namedWidth, type TableOptions, type TopRow, usualWidth } from './table-layout.js';
+import { isComment, type Layout, mayBeTitle, standsApart, namedWidth, type TableOptions, type TopRow, usualWidth } from './table-layout.js';
 import { rowAt } from './table-rows.js';
 
 const maxSampledColumns = 200;
@@ -11,21 +11,28 @@ const hasNumber = ({ names }: TopRow): boolean =>
 
 export type TableAdvice = { readonly header: TopRow | undefined; readonly text: string };
 
+/** The first row below the titles. A row that may be data is never passed over, even if it is short. */
+function firstRowOf(rows: readonly TopRow[], width: number): TopRow | undefined {
+  const isAsWide = (row: TopRow, at: number): boolean =>
+    row.cells.length >= width && 2 * namedWidth(row) > namedWidth(rows[at + 1] ?? row);
+  const wide = rows.find(isAsWide);
+  if (wide === undefined) return rows[0];
+  return rows.find((row) => row === wide || !(mayBeTitle(row, wide) || standsApart(row, rows)));
+}
+
 /**
- * Without `--key` no column name confirms the header, so the first row that is as wide as the table is taken for it.
+ * Without `--key` no column name confirms the header, so the first row below the titles is taken for it.
  * Returns undefined if there is no table of several columns, or if two columns have the same name.
  */
 export function tableKeyAdvice(layout: Layout, options: TableOptions & Advising): TableAdvice | undefined {
   const { topRows, heading } = layout;
   const rows = topRows.filter((row) => !isComment(row));
   const width = usualWidth(rows);
-  const isAsWide = (row: TopRow, below = row): boolean =>
-    row.cells.length >= width && 2 * namedWidth(row) > namedWidth(below);
   const isChosen = heading === undefined || options.hasHeading === true || options.skipLines !== undefined;
-  const first = isChosen ? (heading ?? rows[0]) : (rows.find((row, at) => isAsWide(row, rows[at + 1])) ?? heading);
+  const first = isChosen ? (heading ?? rows[0]) : (firstRowOf(rows, width) ?? heading);
   if (first === undefined || layout.names.length === 1) return undefined;
   const above = topRows[topRows.indexOf(first) - 1];
-  const isCommentedHeader = !isChosen && above !== undefined && /^#\w/.test(above.source) && isAsWide(above, first);
+  const isCommentedHeader = !isChosen && above !== undefined && /^#\w/.test(above.source) && above.cells.length >= Math.max(2, first.cells.length);
   const isData = heading === undefined || (options.hasHeading === undefined && !isCommentedHeader && hasNumber(first));
   const header = isData ? undefined : isCommentedHeader ? above : first;
   const { delimiter } = header ?? first;

@@ -266,13 +266,13 @@ function refuseIfData(row: TopRow, options: LayoutOptions): void {
 }
 
 /** Whether a blank line follows the row, in a file that is not double-spaced throughout. */
-function standsApart(row: TopRow, rows: readonly TopRow[]): boolean {
+export function standsApart(row: TopRow, rows: readonly TopRow[]): boolean {
   const [below, ...later] = rows.slice(rows.indexOf(row) + 1);
   if (below === undefined || isNextTo(row, below)) return false;
   return later.length === 0 || later.some((next, at) => isNextTo(later[at - 1] ?? below, next));
 }
 
-function mayBeTitle(row: TopRow, { delimiter, source }: TopRow): boolean {
+export function mayBeTitle(row: TopRow, { delimiter, source }: TopRow): boolean {
   if (filledCells(row) === 1 || row.names[0]?.endsWith(':') === true) return true;
   const isProse = withoutQuoted(row.source).includes(`${delimiter} `) && !source.includes(`${delimiter} `);
   return isProse || row.delimiter !== delimiter;

@@ -35,6 +35,7 @@ for (const [name, text, ...args] of [
   ['title.csv', 'Report, Q4\n\nsku,name,n\na,x,1\nb,x,1\n'],
   ['padded title.csv', 'Report;;\nsku;name;n\na;x;1\nb;x;1\n'],
   ['commented.tsv', '# About\n#zone\tn\na\t1\nb\t1\n'],
+  ['short first row.tsv', '#zone\tn\tnote\na\t1\nb\t1\tx\n'],
   ['no header.csv', 'x;a;1,5\nx;b;1,5\n'],
   ['told no header.csv', 'x,a,1\nx,b,1\n', '--no-header'],
   ['years.csv', 'land,2023,2024\na,1,2\nb,3,4\n'],
@@ -67,6 +68,10 @@ test('no key is suggested that would lose rows, and no password is repeated', as
   const { err } = await imported('a,b\nx,y\nx,y\n', ['-s', 'nats://anna:secret@fake:1', '--cluster', 'c']);
   t.regex(err, /No column is filled and different in every row.*\n.* --key COLUMN/);
   t.notRegex(err, /secret/);
+});
+
+test('a short row is never suggested to be skipped as a title', async (t) => {
+  t.notRegex((await imported('a,x\nb,y,z\nc,y,z\nd,y,z\n')).err, /--skip-lines/);
 });
 
 test('GeoJSON is stored field by field only on request', async (t) => {

@@ -1,6 +1,15 @@
 /** Finds the options that a table without a key column needs. */
 import { type AddedOptions, type Advising, keyAdvice } from './key-advice.js';
-import { isComment, type Layout, mayBeTitle, standsApart, namedWidth, type TableOptions, type TopRow, usualWidth } from './table-layout.js';
+import {
+  isComment,
+  type Layout,
+  mayBeTitle,
+  namedWidth,
+  standsApart,
+  type TableOptions,
+  type TopRow,
+  usualWidth,
+} from './table-layout.js';
 import { rowAt } from './table-rows.js';
 
 const maxSampledColumns = 200;
@@ -32,7 +41,11 @@ export function tableKeyAdvice(layout: Layout, options: TableOptions & Advising)
   const first = isChosen ? (heading ?? rows[0]) : (firstRowOf(rows, width) ?? heading);
   if (first === undefined || layout.names.length === 1) return undefined;
   const above = topRows[topRows.indexOf(first) - 1];
-  const isCommentedHeader = !isChosen && above !== undefined && /^#\w/.test(above.source) && above.cells.length >= Math.max(2, first.cells.length);
+  const isCommentedHeader =
+    !isChosen &&
+    above !== undefined &&
+    /^#\w/.test(above.source) &&
+    above.cells.length >= Math.max(2, first.cells.length);
   const isData = heading === undefined || (options.hasHeading === undefined && !isCommentedHeader && hasNumber(first));
   const header = isData ? undefined : isCommentedHeader ? above : first;
   const { delimiter } = header ?? first;

@@ -118,7 +118,7 @@ test('what only looks like a known kind, or would be stored changed, is refused'
     [`{"users":${rows}}`, '--key di', /unknown column di/],
     ['[{"key":"a","flags":["x"],"value":"MQ=="}]', '', /unknown field flags/],
     ['[{"key":"a","flags":0,"value":"MQ=="},{"key":"b","flags":0,"value":"on"}]', '', /unknown field flags/],
-    ['[{"key":"a","flags":0,"value":"hello"}]', '--format consul', /line 1: the value is not base64/],
+    ['[{"key":"a","flags":0,"value":"hello"}]', '--format consul', /line 1: the value is not valid base64/],
     ['{"a":1}', '--format etcd', /line 1: not an etcd export/],
     [`{"x":${rows},"y":${rows}}`, named, /both x and y hold rows, .*\n.* --rows x/],
     [`{"data":${rows}}`, `${named} --rows date`, /cannot find the list of rows: unknown field date/],

@@ -265,6 +265,9 @@ test('after a fault in the input, the advice to resume asks for the repair first
   ] as const;
   for (const [text, what] of inputs) {
     const { err } = await from(text);
-    t.regex(err, new RegExp(`correct ${what} and continue with --from-line \\d+\n.*\\(the records stored so far remain\\)\n$`));
+    t.regex(
+      err,
+      new RegExp(`correct ${what} and continue with --from-line \\d+\n.*\\(the records stored so far remain\\)\n$`),
+    );
   }
 });

@@ -164,7 +164,8 @@ export class TableColumns {
   }
 
   private readonly toJson = ({ fields, line }: TableRow): string => {
-    if (this.types.size === 0) return JSON.stringify(fields);
+    // A row without a key is rejected for that. It may be a footer, whose cells have other types.
+    if (this.types.size === 0 || fields[this.names[this.keyAt] ?? ''] === '') return JSON.stringify(fields);
     const members = Object.entries(fields).flatMap(([column, cell]) => {
       if (cell === undefined) return [];
       const json = cellAsJson(

@@ -120,6 +120,12 @@ test('rejected rows are imported again with the types of the whole file', async 
   t.is(readFileSync(path, 'utf8'), 'id,zip,n\n,90210,2\n');
 });
 
+test('a row without a key does not affect the types, and is rejected for its key', async (t) => {
+  const { err, stored } = await imported('id,n\na,1\n,kg\n', ['--key', 'id', '--types', 'auto']);
+  t.deepEqual(stored, { a: '{"id":"a","n":1}' });
+  t.regex(err, /line 3: the key is empty/);
+});
+
 test('without --types all cells are text, and a note says so if that affects numbers', async (t) => {
   const { json, err } = await column(['31', '9'], '');
   t.deepEqual(json, ['"31"', '"9"']);

@@ -111,7 +111,7 @@ t.test('faults take effect, and a reset heals them', async (t) => {
 
   await cluster.partition(next);
   await t.rejects(users.put('anna', anna, { timeout: 500 }), 'one node of three takes no write');
-  await t.rejects(cluster.leaderOf(choice), { code: 'BAD_REQUEST', message: /most of its nodes/ });
+  await t.rejects(cluster.leaderOf(choice), { code: 'BAD_REQUEST', message: /a majority of its nodes/ });
   await cluster.restart(killed);
   t.equal((await users.get('anna'))?.value.email, anna.email);
 

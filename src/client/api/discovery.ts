@@ -73,12 +73,12 @@ function oneOf(found: readonly FoundCluster[]): FoundCluster | undefined {
   const clusters = new Map(found.map((one) => [one.cluster, one]));
   if (clusters.size < 2) return found[0];
   const names = [...clusters.keys()].sort().join(', ');
-  throw new RingraftError('CONFIG', `several clusters are there: ${names}; name one with the option cluster`);
+  throw new RingraftError('CONFIG', `found several clusters: ${names}. Choose one with the option cluster`);
 }
 
 function nobodyThere(name: string | undefined): RingraftError {
-  const which = name === undefined ? 'a cluster' : `cluster ${name}`;
-  const message = `no node of ${which} is there: nobody answered on ${subject}`;
+  const which = name === undefined ? 'any cluster' : `cluster ${name}`;
+  const message = `no node of ${which} responded on ${subject}. Check that kvd is running and uses this NATS server and account`;
   return new RingraftError('UNREACHABLE', message, { fields: { subject } });
 }
 

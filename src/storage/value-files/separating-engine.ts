@@ -85,7 +85,7 @@ export class SeparatingEngine implements Engine {
     for (const number of new Set([...table.files.keys(), ...(await this.recordedFiles())])) {
       const name = nameOfFile(number);
       const [record] = await lookUp(tree, [recordKey(number)]).catch((error: unknown) => {
-        problems.push(`the record of ${name} does not read: ${messageOf(error)}`);
+        problems.push(`the record of ${name} is invalid: ${messageOf(error)}`);
         return [];
       });
       const { bytes } = decodeFileRecord(record) ?? {};

@@ -75,7 +75,7 @@ t.test('a repeated import stores the file after an interrupt, a kill or a dead n
   await feed(input, 'first', () => interrupt.abort());
   const { code, stderr: err } = await interrupted;
   t.equal(code, 130, err);
-  const line = Number(/--from-line (\d+) goes on/.exec(err)?.[1]);
+  const line = Number(/continue with --from-line (\d+)/.exec(err)?.[1]);
   t.ok(line > 1 && line <= records, err);
   const rest = await cluster.kvctl(['import', path, '--from-line', String(line)]);
   t.equal(rest.code, 0, rest.stderr);

@@ -94,7 +94,7 @@ t.test('a command that survives HUP keeps its processes, also when it exits late
 t.test('a command that does not exist is named once', async (t) => {
   const { code, stderr } = await cluster.kvctlProcess(['lock', 'missing', '--', 'nosuchcmd']);
   t.equal(code, 1);
-  t.match(stderr, 'cannot spawn nosuchcmd: there is no such file or directory (ENOENT)');
+  t.match(stderr, 'cannot spawn nosuchcmd: no such file or directory (ENOENT)');
 });
 
 /** Each script kills kvctl itself, which fixes the moment. `timeout` and `setsid` leave the process group. */

@@ -247,9 +247,9 @@ test(
     await s.begin();
     await s.fill(4);
     s.node('n3').crash(false);
-    await t.throwsAsync(s.wait(recoveryOf(s, ids('n2', 'n3')).plan()), { message: /^n2 answered/ });
+    await t.throwsAsync(s.wait(recoveryOf(s, ids('n2', 'n3')).plan()), { message: /still running: n2\./ });
     s.node('n2').crash(false);
-    await t.throwsAsync(s.wait(recoveryOf(s, ids('n2')).plan()), { message: /^n3 does not answer/ });
+    await t.throwsAsync(s.wait(recoveryOf(s, ids('n2')).plan()), { message: /^n3 does not respond/ });
     await t.throwsAsync(s.wait(recoveryOf(s, ids('n2', 'n3', 'n9')).plan()), { message: /has no node n9/ });
     const control = new AbortController();
     const recovery = recoveryOf(s, ids('n2', 'n3'), false, control.signal);
@@ -361,7 +361,9 @@ test(
 
     s.node('n2').start();
     await s.until(() => s.node('n2').isServing, 10_000, 'n2 runs');
-    await t.throwsAsync(s.wait(recovery.carryOut(plan, () => {})), { message: /^n2 answered.*Nothing was recovered/ });
+    await t.throwsAsync(s.wait(recovery.carryOut(plan, () => {})), {
+      message: /still running: n2\..*Nothing was recovered/,
+    });
     await s.run(maxFrozenMs + 100);
     t.is(generationOf(s.node('n1').lastMap ?? next), 0);
   }),

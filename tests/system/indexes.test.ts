@@ -78,7 +78,10 @@ t.test('the client finds, counts and ranks, in both directions and in pages', as
   }
   t.same(paged, all);
   t.match(await users.find({ age: 5 }).next(), { value: { value: { age: 5 } } });
-  await t.rejects(keysOf(users.find({ size: 5 })), { code: 'NOT_FOUND', message: /it has age, name, region, tag/ });
+  await t.rejects(keysOf(users.find({ size: 5 })), {
+    code: 'NOT_FOUND',
+    message: /its indexes are: age, name, region, tag/,
+  });
 });
 
 t.test('a written key is found at once, and a deleted one is not', async (t) => {

@@ -49,7 +49,7 @@ export async function askForResync(target: MirrorTarget): Promise<void> {
 export function checkResync({ name, merging }: MirroredBucket): void {
   if (merging === undefined) return;
   const why =
-    'it merges with the other site and cannot diverge. To refill it, remove the bucket and create the mirror again.';
+    'it merges with the other site and cannot diverge. Check kvctl mirror status. Removing the bucket and creating the mirror again refills it, but loses the writes that have not reached the other site.';
   throw new RingraftError('BAD_REQUEST', `cannot resync leaderless bucket ${name}: ${why}`);
 }
 

@@ -180,7 +180,8 @@ export class Administration {
       status?.shards.some((replica) => replica.shardId === shard && isVoting(replica)) === true;
     const votes = nodes.filter((other) => other.id !== nodeId && isVoter(other) && !unfit.includes(other.id)).length;
     if (2 * votes <= replicas.length) {
-      const message = `cannot rebuild the replica of shard ${shard} on node ${nodeId}: the caught-up voters on other nodes (${votes} of ${replicas.length} replicas) are not a majority; start the other nodes and let them catch up`;
+      const advice = replicas.length > 1 ? '; start the other nodes and let them catch up' : '';
+      const message = `cannot rebuild the replica of shard ${shard} on node ${nodeId}: the caught-up voters on other nodes (${votes} of ${replicas.length} replicas) are not a majority${advice}`;
       throw new RingraftError('NO_QUORUM', message);
     }
     await this.ask(nodeId, { op: 'rebuildReplica', shardId: shard }, timeoutMs);

@@ -97,7 +97,7 @@ type Causes = Readonly<Record<Refusal, { readonly code: ErrorCode; readonly why:
 /** The errors for leaderless buckets, where any node can coordinate an operation. */
 export const whyNoNode: Causes = {
   noLeader: { code: 'UNREACHABLE', why: 'the contacted nodes are stopping, or their disks are full' },
-  unreachable: { code: 'UNREACHABLE', why: 'no node is running and connected to NATS' },
+  unreachable: { code: 'UNREACHABLE', why: 'no node can be reached over NATS' },
   busy: { code: 'BUSY', why: 'the contacted nodes are overloaded' },
   noQuorum: { code: 'NO_QUORUM', why: 'too few of the nodes that hold the key can be reached' },
   wrongShard: { code: 'TIMEOUT', why: 'the contacted nodes do not know the shard of the key' },

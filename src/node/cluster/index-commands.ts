@@ -109,7 +109,7 @@ function indexNamed(bucket: MapBucket, wanted: string): BucketIndex {
   const index = indexes.find(({ name }) => name === wanted);
   if (index !== undefined) return index;
   const names = indexes.map(({ name }) => name).join(', ');
-  const there = names === '' ? 'it has none' : `it has ${names}`;
+  const there = names === '' ? 'it has none' : `its indexes are: ${names}`;
   throw new RingraftError('NOT_FOUND', `bucket ${bucket.name} has no index ${JSON.stringify(wanted)}; ${there}`);
 }
 

@@ -97,9 +97,10 @@ export async function claimDataDirectory(
   if (clusterId !== undefined && !isClusterId(clusterId))
     throw new RingraftError('CORRUPT', `${path} has an invalid clusterId: it must be 16 hexadecimal digits`);
   if (!Number.isSafeInteger(formatVersion) || formatVersion < firstFeatureLevel || formatVersion > newestFeatureLevel) {
+    const advice = formatVersion > newestFeatureLevel ? ': upgrade kvd' : '';
     throw new RingraftError(
       'CORRUPT',
-      `${directory} has data format ${formatVersion}, but this kvd reads only ${firstFeatureLevel} to ${newestFeatureLevel}: upgrade kvd`,
+      `${directory} has data format ${formatVersion}, but this kvd reads only ${firstFeatureLevel} to ${newestFeatureLevel}${advice}`,
     );
   }
   if (nodeId !== identity.nodeId || cluster !== identity.cluster) {

@@ -226,8 +226,8 @@ async function checkNames(
     if (known === undefined || (replaces && isAlike)) continue;
     for await (const _ of client.scan(name, { keysOnly: true, limit: 1 })) {
       const how = isAlike
-        ? 'Use --replace'
-        : 'It cannot be replaced, because only one of the two buckets is ordered. Remove it first';
+        ? 'Use --replace, which deletes its keys'
+        : 'It cannot be replaced, because only one of the two buckets is ordered. Remove it first, which deletes its keys';
       const message = `bucket ${name} already exists and has keys. ${how}, or restore under another name with --as`;
       throw new RingraftError('CONFLICT', message);
     }

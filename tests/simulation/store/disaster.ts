@@ -159,7 +159,7 @@ export class Disaster {
         const options = { client, clock, signal: control.signal, timeoutMs: orderTimeoutMs, random: world.fork() };
         const recovery = new Recovery({ ...options, lost, mayEmpty });
         const plan = await recovery.plan().catch((error: Error) => {
-          silent.add(/^(\w+) does not answer/.exec(error.message)?.[1]);
+          silent.add(/^(\w+) does not respond/.exec(error.message)?.[1]);
           throw error;
         });
         if (!plan.isNeeded && generationOf(cluster.map) === first) return;

@@ -16,6 +16,8 @@ const sliceMs = 200;
 const maxHoldMs = 500;
 
 const stoppedBefore = 'the node stopped before it ran this transaction of the batch; send it again';
+const stoppedDuring =
+  'the node stopped waiting for this transaction of the batch, which may still commit; send it again with the same request id';
 
 export class ForwardedBatch {
   private readonly members: BatchMember[] = [];
@@ -53,7 +55,7 @@ export class ForwardedBatch {
   private stopAt(first: number): void {
     const errors = {
       no: new RingraftError('BUSY', stoppedBefore),
-      unknown: new RingraftError('BUSY', stoppedBefore, { happened: 'unknown' }),
+      unknown: new RingraftError('BUSY', stoppedDuring, { happened: 'unknown' }),
     };
     this.isStopping = true;
     for (const { call, phase } of this.members.slice(first)) {

@@ -61,7 +61,7 @@ async function removePrefix(context: Context, args: Arguments, prefix: string): 
   if (prefix === '') {
     throw new RingraftError(
       'BAD_REQUEST',
-      '--prefix must not be empty, so nothing was deleted. To delete a whole bucket, use kvctl bucket rm',
+      '--prefix must not be empty, because it would match every key. Nothing was deleted',
     );
   }
   const options = writeOptions(context, args);

@@ -118,12 +118,11 @@ function checkChange(args: Arguments): void {
   if (made === undefined) return;
   const hows: Readonly<Record<string, string>> = {
     app: '--app is only for a new directory. Use --add-app to change an existing one',
-    jetstreamDomain: `--jetstream-domain is only for a new directory. Set jetstreamDomain in the directory's ${fileNames.nodes}, then run this command with --refresh`,
-    jetstreamDefault: `--jetstream-default is only for a new directory. Set jetstreamDefault in the directory's ${fileNames.nodes}, then run this command with --refresh`,
+    jetstreamDomain: `--jetstream-domain is only for a new directory. Set jetstreamDomain in the directory's ${fileNames.nodes}, then run kvctl init --secure DIR --refresh on its own`,
+    jetstreamDefault: `--jetstream-default is only for a new directory. Set jetstreamDefault in the directory's ${fileNames.nodes}, then run kvctl init --secure DIR --refresh on its own`,
   };
   const how =
-    hows[made] ??
-    `--${made} is only for a new directory, and cannot be combined with --add-app, --remove-app, --rotate-key or --renew-certificate`;
+    hows[made] ?? `--${made} cannot be combined with --add-app, --remove-app, --rotate-key or --renew-certificate`;
   throw new RingraftError('BAD_REQUEST', how);
 }
 

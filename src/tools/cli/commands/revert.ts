@@ -16,7 +16,7 @@ function notRevertible({ versions }: HistoryResult, revision: number, bucket: st
   const advice =
     versions.length > 1
       ? `The revisions with a value are ${shortList(kept.toReversed()) || 'gone'}`
-      : `Only the newest version is kept; to keep more, use kvctl bucket config ${bucket} --history N`;
+      : `The key has no older version. A bucket keeps older versions only after kvctl bucket config ${bucket} --history N`;
   return new RingraftError('NOT_FOUND', `not reverted: ${problem}. ${advice}`);
 }
 

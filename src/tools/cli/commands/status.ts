@@ -305,7 +305,7 @@ function drawShards(shards: Found['shards'], colors: Colors): string {
 const differingLines = (nodes: readonly NodeRow[]): readonly string[] =>
   nodes
     .flatMap(({ differing }) => differing)
-    .map(({ shardId, ...sides }) => `the replicas of shard ${shardId} differ: ${differenceText(sides)}`);
+    .map(({ shardId, ...sides }) => `shard ${shardId} is inconsistent: ${differenceText(sides)}`);
 
 const damageLines = (nodes: readonly NodeRow[]): readonly string[] =>
   nodes.flatMap(({ id, damaged }) =>

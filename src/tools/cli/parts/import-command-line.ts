@@ -8,8 +8,8 @@ import type { Context } from '../frame/context.js';
 const choices = ['format', 'quoting', 'output', 'consistency', 'key-encoding', 'value-encoding'];
 const switches = ['header', 'decimal-comma', 'if-absent', 'dry-run'];
 
-/** Error output often ends up in logs. */
-const withoutLogins = (urls: string): string => urls.replace(/(^|,|\/\/)[^/,]*@/g, '$1***@');
+/** Error output often ends up in logs. A password may contain `/` and `,`, so everything before the last `@` is masked. */
+const withoutLogins = (urls: string): string => urls.replace(/^([a-z]+:\/\/)?.*@/is, '$1***@');
 
 function wordsOf(name: string, value: unknown): readonly string[] {
   if (value === undefined || (name.endsWith('-encoding') && value === 'utf8')) return [];

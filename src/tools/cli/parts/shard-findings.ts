@@ -32,7 +32,7 @@ export function shardFindingText(finding: ShardFinding): string {
     case 'noMajority':
       return `no majority: ${finding.present} of ${finding.voters} voters available. Start the missing nodes`;
     case 'replicasDiffer':
-      return `its replicas differ: ${differenceText(finding)}`;
+      return `its replicas are inconsistent: ${differenceText(finding)}`;
     case 'joint': {
       const change = `adding ${numberedAll(finding.coming)}, removing ${numberedAll(finding.going)}`;
       return `the voters are changing (${change}); meanwhile, writes need a majority of both the old and the new voters`;

@@ -136,7 +136,7 @@ test('JSON: the error for an invalid body says what is wrong', async (t) => {
     ['{"key":"a","valueB64":"%%"}', /not valid base64/],
     ['{"key":"a","value":"x","ttlMs":-5}', /"ttlMs" must be an integer/],
     ['{"key":"a","value":"x","expectedrevision":5}', /unknown field "expectedrevision"/],
-    ['{"key":"","value":"x"}', /at least one byte/],
+    ['{"key":"","value":"x"}', /the key must not be empty/],
   ];
   for (const [body, message] of wrong) {
     const { headers, body: answer } = await ask('kv.put.default', body);

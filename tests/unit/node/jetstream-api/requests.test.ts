@@ -100,7 +100,7 @@ test('errors and the account have the fields of nats-server, which the Python cl
   });
 });
 
-test('a stream setting that must be a number is refused', async (t) => {
+test('a stream setting that is not a number is refused', async (t) => {
   const { ask } = await start();
   const { body } = await ask('$JS.d.API.STREAM.CREATE.KV_cities', { max_msgs_per_subject: { toString: 0 } });
   t.is(JSON.parse(body).error.description, 'max_msgs_per_subject must be a number');

@@ -255,7 +255,7 @@ test('set level pins the feature level or lets it rise; `settings` shows what `s
 test('with a manager of the first release, which has no feature levels, the error says what to do', async (t) => {
   const client = clusterWith(aView(threeNodes()));
   client.onManage = managing([aView(threeNodes())], () => {
-    throw new RingraftError('BAD_REQUEST', 'no setting is called level; valid settings: downAfterMs, maxMoves');
+    throw new RingraftError('BAD_REQUEST', 'no setting is called level; there are downAfterMs, maxMoves');
   });
   const { code, err } = await cluster(['set', 'level=1'], client);
   t.is(code, 2);

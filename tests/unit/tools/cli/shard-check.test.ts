@@ -228,7 +228,7 @@ test('status and shard info say that replicas differ, and fail', async (t) => {
   );
   const status = await kvctl(['status'], { client: told });
   t.is(status.code, 1);
-  t.regex(status.out.toString(), /^problem: the replicas of shard 7 differ: n1, n2 and n3 differ/m);
+  t.regex(status.out.toString(), /^problem: shard 7 is inconsistent: n1, n2 and n3 differ/m);
   const info = await kvctl(['shard', 'info', '7'], { client: told });
-  t.regex(info.out.toString(), /its replicas differ: n1, n2 and n3 differ/);
+  t.regex(info.out.toString(), /its replicas are inconsistent: n1, n2 and n3 differ/);
 });

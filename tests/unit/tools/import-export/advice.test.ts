@@ -116,3 +116,16 @@ test('a footer is named, and --to-line skips it', async (t) => {
   }
   t.notRegex((await keysOf('id,n\nTotal,1\nb,2\n', '--key id')).err, /footer/);
 });
+
+test('a suggested command has no part of a login', async (t) => {
+  for (const server of [
+    'nats://u:se/cret@h:4222',
+    'nats://se+/cret=@h',
+    'nats://u:se,cret@h',
+    'u:secret@a,u:secret@h',
+  ]) {
+    const { err } = await imported('sku,name\n1,pen\n', ['--server', server, '--cluster', 'c']);
+    t.regex(err, /kvctl import .*--server '(nats:\/\/)?\*\*\*@h/, server);
+    t.notRegex(err, /cret|u:se/, server);
+  }
+});

@@ -291,11 +291,11 @@ export async function prepare() {
 }
 
 /** Sets up what this checkout needs to run; with `natsServer`, the server too. `showsProgress` repeats a slow step's line. */
-export async function bootstrap({ natsServer = false, showsProgress = false } = {}) {
+export async function bootstrap({ natsServer = false, showsProgress = false, withTests = true } = {}) {
   checkNode();
   if (showsProgress) heartbeat = setInterval(repeatCurrent, maxSilenceMs);
   try {
-    await runSteps([dependencies, product, tests, ...(natsServer ? [server] : [])]);
+    await runSteps([dependencies, product, ...(withTests ? [tests] : []), ...(natsServer ? [server] : [])]);
   } finally {
     clearInterval(heartbeat);
     heartbeat = undefined;

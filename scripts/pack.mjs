@@ -100,7 +100,7 @@ function pack(directory, target) {
   process.stdout.write(`${join(target, filename)}  ${packed}, unpacked ${unpacked}\n`);
 }
 
-await bootstrap({ showsProgress: true });
+await bootstrap({ showsProgress: true, withTests: false });
 const target = resolve(process.argv[2] ?? join(root, 'dist', 'packages'));
 mkdirSync(target, { recursive: true });
 for (const directory of [layOutWhole(), layOutClient()]) pack(directory, target);

@@ -3,8 +3,9 @@ import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 import { keepTtlOption, keyFields, withRequestId, writeOptions } from '../parts/key-options.js';
 import { valueFor } from '../parts/key-writes.js';
+import { advisedWrite } from '../parts/without-majority.js';
 
-export const append: Command = {
+export const append: Command = advisedWrite({
   command: 'append <key> [value]',
   describe: 'Append to the value of a key (reads standard input if no value is given)',
   builder: (parser) =>
@@ -29,4 +30,4 @@ export const append: Command = {
     else if (output === 'table') await write(context.io.out, `revision ${revision}, ${bytes} bytes\n`);
     return exitCodes.ok;
   },
-};
+});

@@ -4,8 +4,9 @@ import { exitCodes } from '../../terminal/index.js';
 import { type Command, flag, optionalText, text } from '../frame/command.js';
 import { keepTtlOption, withRequestId, writeOptions } from '../parts/key-options.js';
 import { reportWritten } from '../parts/key-writes.js';
+import { advisedWrite } from '../parts/without-majority.js';
 
-export const cas: Command = {
+export const cas: Command = advisedWrite({
   command: 'cas <key> <value> [new]',
   describe: 'Compare and swap the value of a key: write only if the value or revision is as expected',
   builder: (parser) =>
@@ -57,4 +58,4 @@ export const cas: Command = {
       throw new RingraftError('CONFLICT', `not written: the key ${now}`, { fields: error.fields, cause: error });
     }
   },
-};
+});

@@ -9,6 +9,7 @@ import { keyFields, reportMissing, withRequestId, writeOptions } from '../parts/
 import { typedMerging, warnIfMissed, withMergingWrites, writtenFields } from '../parts/merging-options.js';
 import { removeBelow } from '../parts/removal.js';
 import { refuseForSeveral, reportEach, severalArguments, takingSeveral } from '../parts/several-keys.js';
+import { advisedWrite } from '../parts/without-majority.js';
 
 async function removeOne(context: Context, args: Arguments, name: string): Promise<number> {
   const key = context.key(name);
@@ -39,7 +40,8 @@ async function removeSeveral(context: Context, args: Arguments, names: readonly 
   const deleted = names.filter((_, at) => settled[at]?.ok === true && settled[at].result.found);
   const isBucketFirst = await warnIfBucket(context, names[0] as string, 'a key');
   // In etcdctl two keys are a range, and in `nats kv` the first is the bucket.
-  if (deleted.length > 0 && (isBucketFirst || context.io.err.isTTY === true)) {
+  const isPartial = deleted.length < names.length && context.args.output !== 'json';
+  if (deleted.length > 0 && (isBucketFirst || isPartial || context.io.err.isTTY === true)) {
     const list = inOneLine(shortList(deleted.map(shellWord)));
     context.io.err.write(`deleted ${counted(deleted.length, 'key')} of bucket ${context.args.bucket}: ${list}\n`);
   }
@@ -68,7 +70,7 @@ async function removePrefix(context: Context, args: Arguments, prefix: string): 
   return removeBelow(context, prefix, { isAgreed: flag(args, 'yes'), isDryRun: flag(args, 'dryRun'), options });
 }
 
-export const del: Command = {
+export const del: Command = advisedWrite({
   command: ['del [keys..]', 'rm', 'delete'],
   describe: 'Delete keys: by name, or all keys with a prefix',
   builder: (parser) =>
@@ -106,4 +108,4 @@ export const del: Command = {
     if (flag(args, 'dryRun')) throw new RingraftError('BAD_REQUEST', '--dry-run requires --prefix');
     return names.length === 1 ? removeOne(context, args, first) : removeSeveral(context, args, names);
   },
-};
+});

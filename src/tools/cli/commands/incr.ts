@@ -6,6 +6,7 @@ import type { Context } from '../frame/context.js';
 import { keepTtlOption, keyFields, withRequestId, writeOptions } from '../parts/key-options.js';
 import { typedMerging, warnIfMissed, withMergingWrites, writtenFields } from '../parts/merging-options.js';
 import { shownValue } from '../parts/shown.js';
+import { advisedWrite } from '../parts/without-majority.js';
 
 function amountFrom(text: string | undefined): number {
   if (text === undefined) return 1;
@@ -36,7 +37,7 @@ async function withValue(context: Context, key: Buffer, refusal: unknown): Promi
   return new RingraftError('BAD_REQUEST', `not incremented: ${reason}`, { cause: refusal });
 }
 
-export const incr: Command = {
+export const incr: Command = advisedWrite({
   command: 'incr <key> [by]',
   describe: 'Increment an integer value and print the result',
   builder: (parser) =>
@@ -67,4 +68,4 @@ export const incr: Command = {
     warnIfMissed(context, counted, 'stored on');
     return exitCodes.ok;
   },
-};
+});

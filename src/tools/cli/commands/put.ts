@@ -10,6 +10,7 @@ import { reportWritten, valueFor } from '../parts/key-writes.js';
 import { typedMerging, withMergingWrites, writtenFields } from '../parts/merging-options.js';
 import { redisSetOptions, warnOfRedisOptions } from '../parts/redis-set.js';
 import { refuseForSeveral, reportEach, severalArguments, takingSeveral } from '../parts/several-keys.js';
+import { advisedWrite } from '../parts/without-majority.js';
 
 type Pair = readonly [name: string, value: string];
 
@@ -49,7 +50,7 @@ async function putSeveral(context: Context, args: Arguments, words: readonly str
   return reportEach(context, { names, keys, settled }, (written) => ({ item: writtenFields(written) }));
 }
 
-export const put: Command = {
+export const put: Command = advisedWrite({
   command: ['put <key> [value] [more..]', 'set'],
   describe: 'Set the value of one or more keys (reads standard input if no value is given)',
   builder: (parser) =>
@@ -91,4 +92,4 @@ export const put: Command = {
     if (args.value !== undefined) await warnIfBucket(context, text(args, 'key'), 'a key');
     return exitCodes.ok;
   },
-};
+});

@@ -6,6 +6,7 @@ import { exitCodes } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 import { keepTtlOption, reportMissing, writeOptions } from '../parts/key-options.js';
 import { reportWritten } from '../parts/key-writes.js';
+import { advisedWrite } from '../parts/without-majority.js';
 
 /** Explains why the history has no value with this revision. */
 function notRevertible({ versions }: HistoryResult, revision: number, bucket: string, key: string): RingraftError {
@@ -20,7 +21,7 @@ function notRevertible({ versions }: HistoryResult, revision: number, bucket: st
   return new RingraftError('NOT_FOUND', `not reverted: ${problem}. ${advice}`);
 }
 
-export const revert: Command = {
+export const revert: Command = advisedWrite({
   command: 'revert <key> <revision>',
   describe: 'Restore an older value of a key: writes it as a new version, also if the key was deleted',
   builder: (parser) =>
@@ -50,4 +51,4 @@ export const revert: Command = {
     await reportWritten(context, key, await client.put(bucket, key, old.value, options));
     return exitCodes.ok;
   },
-};
+});

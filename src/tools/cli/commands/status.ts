@@ -46,7 +46,7 @@ import {
   verdictOf,
   waitingCopiesOf,
 } from '../../health/index.js';
-import { readState, serverText } from '../../local-cluster/index.js';
+import { serverText } from '../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
 import { type Command, flag } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
@@ -217,8 +217,8 @@ async function rivalFindings(context: Context, { map }: ClusterHealth): Promise<
 }
 
 async function look(context: Context): Promise<Seen> {
-  const local = readState(context.stateDirectory);
   const client = await context.connect();
+  const { local } = context;
   const pids = new Map(local?.nodes.map(({ id, pid }) => [id, pid]));
   const [credentials, health] = await Promise.all([
     checkCredentials(context.login, context.clock),
@@ -415,6 +415,10 @@ export const status: Command = {
     const isJson = context.args.output === 'json';
     const wanted = { withShards: flag(args, 'shards'), withMemory: flag(args, 'memory') };
     await write(out, isJson ? json(found) : drawn(seen, wanted, colorsFor(out, env)));
+    const stopped = context.local?.nodes.filter((node) => !context.processes.isRunning(node)) ?? [];
+    if (!isJson && stopped.length > 0) {
+      context.io.err.write(`to start ${shortList(stopped.map(({ id }) => id))} again, run \`kvctl up\`\n`);
+    }
     return flag(args, 'check') ? verdictExitCodes[found.verdict.state] : exitCodeOf(found);
   },
 };

@@ -10,8 +10,9 @@ import {
   writtenFields,
   writtenWords,
 } from '../parts/merging-options.js';
+import { advisedWrite } from '../parts/without-majority.js';
 
-export const touch: Command = {
+export const touch: Command = advisedWrite({
   command: 'touch <key>',
   describe: 'Set or remove the TTL of a key',
   builder: (parser) =>
@@ -38,4 +39,4 @@ export const touch: Command = {
     warnIfMissed(context, touched, 'stored on');
     return found ? exitCodes.ok : reportMissing(context, text(args, 'key'));
   },
-};
+});

@@ -1,7 +1,10 @@
 /** kvctl ttl: prints the remaining TTL of a key. */
 
+import { isRingraftError } from '../../../base/index.js';
 import { formatAge } from '../../../base/text/index.js';
-import { exitCodes, json, write } from '../../terminal/index.js';
+import { type KeyClient, withLifetimes } from '../../../client/core/index.js';
+import type { Context } from '../frame/context.js';
+import { exitCodes, inOneLine, json, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 import {
   factFields,
@@ -37,13 +40,31 @@ function formatRemaining(ms: number): string {
     .join(' ');
 }
 
+const maxLeaseSearchMs = 1000;
+
+/** Only a scan reports the lease of a key. It needs every shard, so its failure does not fail the command. */
+async function withoutTtl(context: Context, client: KeyClient, key: Buffer): Promise<string> {
+  const timeoutMs = Math.min(context.timeoutMs, maxLeaseSearchMs);
+  const options = { prefix: key, limit: 1, keysOnly: true, withExpiry: true, [withLifetimes]: true, timeoutMs };
+  try {
+    for await (const { key: first, lease } of client.scan(context.args.bucket, options)) {
+      if (lease !== undefined && first.equals(key))
+        return `until the lease ${inOneLine(context.keyText(lease.name))} ends`;
+    }
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    context.warn(`the key has no TTL, but may be attached to a lease: ${inOneLine(error.message)}`);
+  }
+  return 'for ever';
+}
+
 export const ttl: Command = advisedRead({
   command: 'ttl <key>',
   describe: 'Get the remaining TTL of a key',
   builder: (parser) =>
     withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
-      .example('$0 ttl lock', 'print a duration, or "for ever" if there is no TTL')
-      .example('$0 ttl lock -o raw', 'print milliseconds, or -1 if there is no TTL'),
+      .example('$0 ttl lock', 'print a duration, the lease of the key, or "for ever"')
+      .example('$0 ttl lock -o raw', 'print milliseconds, or -1 if there is no TTL (also for a leased key)'),
   typedOnly: typedMerging,
   async run(context, args) {
     const key = context.key(text(args, 'key'));
@@ -56,7 +77,9 @@ export const ttl: Command = advisedRead({
     const { out } = context.io;
     if (context.args.output === 'json') await write(out, json({ ...keyFields(key), ttlMs, ...factFields(found) }));
     else if (context.args.output === 'raw') await write(out, `${ttlMs}\n`);
-    else await write(out, ttlMs < 0 ? 'for ever\n' : `${formatRemaining(ttlMs)}\n`);
+    else if (ttlMs >= 0) await write(out, `${formatRemaining(ttlMs)}\n`);
+    // A leaderless bucket has no leases.
+    else await write(out, `${found.context === undefined ? await withoutTtl(context, client, key) : 'for ever'}\n`);
     return exitCodes.ok;
   },
 });

@@ -63,11 +63,13 @@ const otherOptions: Readonly<Record<string, string>> = {
 const lookUp = (hints: Readonly<Record<string, string>>, name: string): string | undefined =>
   Object.hasOwn(hints, name) ? hints[name] : undefined;
 
+const addHint = 'To add a bucket, use kvctl bucket create NAME';
 const lockHint = 'Put the command after --, as in kvctl lock NAME -- ls -l';
 
 /** Returns what to type instead of an option that `command` does not have, or undefined if nothing is known. */
 export function hintForOption(option: string, command: string): string | undefined {
   if (command === 'lock' && !option.startsWith('--')) return lockHint;
+  if (command === 'add' && ['--history', '--replicas', '--storage'].includes(option)) return addHint;
   if (command === 'del' && ['-f', '--force'].includes(option)) return 'Leave it out, or use --yes with --prefix';
   return lookUp(otherOptions, option);
 }
@@ -88,8 +90,7 @@ const surplusHints: Readonly<Record<string, string>> = {
 /** For a command that got more arguments than it takes. */
 export const hintForSurplus = (command: string): string | undefined => lookUp(surplusHints, command);
 
-export const hintForMissingArgument = (command: string): readonly string[] =>
-  command === 'add' ? ['To add a bucket, use kvctl bucket create NAME'] : [];
+export const hintForMissingArgument = (command: string): readonly string[] => (command === 'add' ? [addHint] : []);
 
 export const hintForMissingValue = (option: string, command: string): string =>
   option === 'prefix' ? `, as in kvctl ${command} --prefix PREFIX` : '';

@@ -1,4 +1,4 @@
-/** Fallbacks and advice of read-only commands when shards have lost their majority. */
+/** Fallbacks and advice of commands when shards have lost their majority. */
 import { hasCode, noMajorityCodes, RingraftError } from '../../../base/index.js';
 import { fetchMap } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
@@ -16,8 +16,10 @@ export function withAdvice(error: unknown, advice: string): unknown {
   return new RingraftError(code, `${message}; ${advice}`, { happened, fields, cause: error });
 }
 
+const startAdvice = 'run `kvctl status` and start the nodes that are down (in a local cluster: `kvctl up`)';
+
 const ifLost = (advice: string): string =>
-  `run \`kvctl status\` and start the nodes that are down (in a local cluster: \`kvctl up\`). Until then, ${advice}. If the nodes are permanently lost, see \`kvctl cluster recover\``;
+  `${startAdvice}. Until then, ${advice}. If the nodes are permanently lost, see \`kvctl cluster recover\``;
 
 export const backupAdvice = (directory: string): string =>
   ifLost(`\`kvctl backup create --consistency one ${directory}\` saves what the remaining replicas have`);
@@ -29,14 +31,19 @@ const readAdvice = ifLost('`--consistency one` reads from the remaining replicas
 const replicaAdvice =
   'if a shard has no replica left, `kvctl export --consistency one --partial` saves the other shards, and `kvctl cluster recover` continues with them';
 
-/** Wraps a read command so that its error suggests what to do when no leader responds. */
-export const advisedRead = (command: Command): Command => ({
+const advised = (command: Command, adviceFor: (context: Context) => string): Command => ({
   ...command,
   run: (context, args) =>
     command.run(context, args).catch((error: unknown) => {
-      throw withAdvice(error, context.args.consistency === 'one' ? replicaAdvice : readAdvice);
+      throw withAdvice(error, adviceFor(context));
     }),
 });
+
+/** Wraps a read command so that its error suggests what to do when no leader responds. */
+export const advisedRead = (command: Command): Command =>
+  advised(command, ({ args }) => (args.consistency === 'one' ? replicaAdvice : readAdvice));
+
+export const advisedWrite = (command: Command): Command => advised(command, () => startAdvice);
 
 /** Fetches a node's copy of the cluster map, which needs no manager. */
 export async function nodesMap({ timeoutMs, cluster }: Context, client: RingraftClient): Promise<ClusterMap> {

@@ -3,6 +3,7 @@
  * than the user may have meant. Method: run() over an in-memory client.
  */
 import test from '#ava';
+import { RingraftError } from '../../../../src/base/index.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 import { fc } from '../../../support/fast-check.js';
 
@@ -83,6 +84,7 @@ test('a line that may mean something else fails, and says what to type', async (
     ['touch k --ttl 1h --forever', /^kvctl: --ttl cannot be combined with --forever\n$/],
     ['get k -o -', /^kvctl: invalid --output "-": must be one of /],
     ['revert users anna 7', /unexpected argument: 7\. .* -b BUCKET/],
+    ['add cfg --history 5', /kvctl bucket create NAME/],
     ['scan 0 MATCH user:*', /no cursor or MATCH/],
   ] as const) {
     const client = new FakeClient();
@@ -122,6 +124,23 @@ test('a valid line that is a habit of another tool gets a warning', async (t) =>
     (await kvctl(['lock', 'job', './backup', '-t', 'soon'])).err,
     /-t is read as an option of kvctl, and is not passed to \.\/backup/,
   );
+});
+
+test('del names the keys that it deleted if others were missing', async (t) => {
+  const client = new FakeClient();
+  await client.put('default', 'cfg', 'v');
+  t.is(
+    (await kvctl(['del', 'cfg', 'colour'], { client })).err,
+    'kvctl: NOT_FOUND: no such key: colour\ndeleted 1 key of bucket default: cfg\n',
+  );
+});
+
+test('a write that finds no leader says what to check', async (t) => {
+  const client = new FakeClient();
+  client.failure = new RingraftError('NO_LEADER', 'no leader');
+  for (const line of ['put k v', 'del k', 'cas k a b', 'incr k', 'append k v', 'touch k --forever']) {
+    t.regex((await kvctl(line.split(' '), { client })).err, /no leader; run `kvctl status` and start the nodes/, line);
+  }
 });
 
 test('at a terminal, a command on several keys names them', async (t) => {

@@ -195,6 +195,12 @@ async function compactChunk(bundled, chunk) {
   writeFileSync(path, code);
 }
 
+/** esbuild leaves other characters in regular expressions. V8 would then keep the whole source in two bytes a character. */
+function escapeToAscii(path) {
+  const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  writeFileSync(path, readFileSync(path, 'utf8').replaceAll(/[\u0080-\uffff]/g, escaped));
+}
+
 /** Bundles the web console for browsers. */
 async function bundlePages() {
   const target = join(root, 'dist', 'console');
@@ -247,6 +253,7 @@ const programs = await bundle(
     banner: { js: "'use strict';" },
   },
 );
+escapeToAscii(join(programs, 'parts', 'kvctl.cjs'));
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
 for (const chunk of ['opentelemetry', 'certificates', 'level-rocksdb', 'classic-level'])
   await compactChunk(programs, chunk);

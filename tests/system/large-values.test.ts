@@ -135,7 +135,7 @@ t.test('a JetStream client sets max_value_size up to 1 MiB', async (t) => {
   const revision = await kv.put('k', first);
   t.equal(digestOf((await kv.get('k', { revision }))?.value), one);
   await kv.destroy();
-  await t.rejects(js.views.kv('larger', { maxValueSize: mebibyte + 1 }), { message: /at most 1048576/ });
+  await t.rejects(js.views.kv('larger', { maxValueSize: mebibyte + 1 }), { message: /up to 1048576/ });
 });
 
 const leaderlessPayloadBytes = 4_195_456;

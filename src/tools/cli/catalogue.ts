@@ -124,6 +124,10 @@ const dataCommands = [...ofKeys, ...ofLists, ...ofLeases].map(([name]) => name).
 /** Whether the arguments of this command and its subcommands are users' data, which may look like a request for help. */
 export const isDataCommand = (name: string): boolean => dataCommands.includes(name);
 
+const readCommands = ['get', 'mget', 'exists', 'ttl', 'history', 'members', 'keys', 'scan', 'count', 'watch'];
+
+export const isReadCommand = (name: string): boolean => readCommands.includes(name);
+
 export const isCommand = (word: string): boolean => catalogue.has(word) || otherNames.has(word);
 
 /**

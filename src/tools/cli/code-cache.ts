@@ -10,6 +10,7 @@ import { createRequire } from 'node:module';
 const require = createRequire(import.meta.url);
 const fs: typeof import('node:fs') = require('node:fs');
 const { join }: typeof import('node:path') = require('node:path');
+const { createHash }: typeof import('node:crypto') = require('node:crypto');
 const { Script }: typeof import('node:vm') = require('node:vm');
 
 const maxCacheFiles = 16;
@@ -35,12 +36,19 @@ function cacheName(program: string, command: string): string {
   return ['kvctl', command, process.version, process.arch, ino, size, ctimeMs].join('-');
 }
 
+/** V8 does not verify a cache, and crashes on a damaged one, so the file ends with a checksum. */
+const checksumOf = (data: Buffer): Buffer => createHash('sha1').update(data).digest();
+const checksumBytes = 20;
+
 /** The file holds code, so it counts only if no other user can have written it. */
 function readCache(path: string): Buffer | undefined {
   const file = fs.openSync(path, 'r');
   try {
     const stats = fs.fstatSync(file);
-    return isOwn(stats) && (stats.mode & 0o022) === 0 ? fs.readFileSync(file) : undefined;
+    if (!isOwn(stats) || (stats.mode & 0o022) !== 0) return undefined;
+    const content = fs.readFileSync(file);
+    const data = content.subarray(0, -checksumBytes);
+    return checksumOf(data).equals(content.subarray(-checksumBytes)) ? data : undefined;
   } finally {
     fs.closeSync(file);
   }
@@ -55,10 +63,9 @@ function writeCache(directory: string, name: string, data: Buffer): void {
     .map((path) => ({ path, writtenMs: fs.statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0 }))
     .sort((a, b) => b.writtenMs - a.writtenMs);
   for (const { path } of newestFirst.slice(maxCacheFiles - 1)) fs.rmSync(path, { force: true });
-  // V8 verifies no checksum, so the file gets its name only when it is complete and on disk.
   const unfinished = join(directory, `${name}.${process.pid}`);
   try {
-    fs.writeFileSync(unfinished, data, { flag: 'wx', mode: 0o600, flush: true });
+    fs.writeFileSync(unfinished, Buffer.concat([data, checksumOf(data)]), { flag: 'wx', mode: 0o600 });
     fs.renameSync(unfinished, join(directory, name));
   } finally {
     fs.rmSync(unfinished, { force: true });
@@ -73,13 +80,13 @@ function unlessFailed<T>(work: () => T): T | undefined {
   }
 }
 
-/** Evaluates a CommonJS bundle that expects its own URL in `moduleUrl`. */
+/** Evaluates a CommonJS bundle in ASCII that expects its own URL in `moduleUrl`. */
 export function loadProgram<Exports>(url: URL, command: string): LoadedProgram<Exports> {
   const path = fs.realpathSync(url);
   const directory = unlessFailed(() => cacheDirectory(process.env));
   const name = cacheName(path, command);
   const cachedData = directory === undefined ? undefined : unlessFailed(() => readCache(join(directory, name)));
-  const source = `(function (module, require, moduleUrl) {${fs.readFileSync(path, 'utf8')}\n})`;
+  const source = `(function (module, require, moduleUrl) {${fs.readFileSync(path, 'latin1')}\n})`;
   const script = new Script(source, { filename: path, ...(cachedData && { cachedData }) });
   const module = { exports: {} as Exports };
   script.runInThisContext()(module, createRequire(url), url.href);

@@ -3,7 +3,7 @@
  * with invalid arguments.
  */
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
-import { helpGroups, isCommand, isDataCommand, loadCommands } from './catalogue.js';
+import { helpGroups, isCommand, isDataCommand, isReadCommand, loadCommands } from './catalogue.js';
 import { briefly, type Command, type Group, nameOf, texts } from './frame/command.js';
 import { placeOfCommand } from './frame/command-place.js';
 import { type CommandWord, commandWord, follow } from './frame/command-words.js';
@@ -25,7 +25,7 @@ import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
 import { doubtAboutHelp } from './frame/help-requests.js';
 import { hideOperands, restoreIn, restoreOperand, restoreOperands } from './frame/operands.js';
 import { refuseUnclearVariables, swallowedWords, withSpelledSwitches } from './frame/switches.js';
-import { overriddenSelectors, refuseLostValues, typedOptions } from './frame/typed-options.js';
+import { overriddenSelectors, refuseLostValues, refuseSentenceAsOption, typedOptions } from './frame/typed-options.js';
 import { refuseUnknown } from './frame/unknown-command.js';
 import { usageError } from './frame/usage-errors.js';
 import { type Argv, optionWithText, parserRules, type Shell, takeFromEnvironment, yargsFor } from './frame/yargs.js';
@@ -71,10 +71,13 @@ async function readLine(given: readonly string[]): Promise<Line> {
   // A word that is being completed may still become the name of another command, so load all commands.
   const commands = await loadCommands(isCompleting && place === argv.length - 1 ? undefined : argv[place]);
   const { path, end } = pathAt(argv, place, commands);
-  const takesData = isDataCommand(path[0]?.names[0] ?? '') && path.at(-1)?.usage !== '';
+  const name = path[0]?.names[0] ?? '';
+  const takesData = isDataCommand(name) && path.at(-1)?.usage !== '';
+  // `del help` may ask for help, so only a command that changes nothing reads it as a key.
+  const textFrom = isReadCommand(name) ? end : end + 1;
   const { visible, operands } = isCompleting
     ? { visible: argv, operands: [] }
-    : hideOperands(argv, takesData ? end : argv.length);
+    : hideOperands(argv, takesData ? textFrom : argv.length);
   return { argv, place, commands, path, takesData, isCompleting, shell, visible, operands };
 }
 
@@ -162,6 +165,8 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     refuseUnclearVariables(parser, args);
     const typed = typedOptions(parser, visible);
     refuseLostValues(parser, typed, raw);
+    if (takesData)
+      refuseSentenceAsOption(visible, path.at(-1)?.takes.includes('value') === true && args.value === undefined);
     const typedNames = typed.map(({ name }) => name);
     const context = new Context(io, { ...(args as unknown as GlobalArguments), typedNames }, dependencies);
     for (const name of overriddenSelectors(typed))

@@ -71,6 +71,9 @@ export function hintForOption(option: string, command: string): string | undefin
   if (command === 'lock' && !option.startsWith('--')) return lockHint;
   if (command === 'add' && ['--history', '--replicas', '--storage'].includes(option)) return addHint;
   if (command === 'del' && ['-f', '--force'].includes(option)) return 'Leave it out, or use --yes with --prefix';
+  // These commands listen on a port of their own.
+  if (['ui', 'exporter', 'up', 'init'].includes(command) && lookUp(otherOptions, option) === serverHint)
+    return undefined;
   return lookUp(otherOptions, option);
 }
 

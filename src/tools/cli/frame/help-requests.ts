@@ -14,6 +14,8 @@ type Line = {
   readonly takesData: boolean;
 };
 
+const advice = 'If it is an argument, put it after --';
+
 const helpFlag = /^(-h|--(h|help|version)(=\w+)?)$/;
 
 /** Whether the command has room for one more argument than these. */
@@ -31,13 +33,12 @@ export function doubtAboutHelp({ visible, commands, takesData }: Line, words: re
     throw new UsageError('-h shows the help and takes no value. To name a server, use --server nats://HOST:PORT');
   }
   refuseUnknown(words, commands);
-  if (flag === undefined) {
-    // yargs reads `-hello` as five options, of which the first is `-h`.
-    const combined = visible.find((word) => /^-[^-=]*h/.test(word));
-    if (combined === undefined) return undefined;
-    throw new UsageError(`unknown option ${shellWord(combined)}. If it is an argument, put it after --`);
-  }
+  // yargs reads `-hello` as five options, of which the first is `-h`.
+  const combined = flag === undefined ? visible.find((word) => /^-[^-=]*h/.test(word)) : undefined;
+  if (combined !== undefined) throw new UsageError(`unknown option ${shellWord(combined)}. ${advice}`);
   const command = path.at(-1);
-  if (command === undefined || !takesData || rest.length === 0 || !hasRoomAfter(command, rest)) return undefined;
-  return `nothing was done, because ${flag} was read as an option. If it is an argument, put it after --`;
+  if (command === undefined || !takesData) return undefined;
+  if (flag === undefined) return `nothing was done, because help was read as a request for help. ${advice}`;
+  const mayBeData = flag.startsWith('--version') || (rest.length > 0 && hasRoomAfter(command, rest));
+  return mayBeData ? `nothing was done, because ${flag} was read as an option. ${advice}` : undefined;
 }

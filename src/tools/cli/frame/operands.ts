@@ -2,6 +2,7 @@
  * Processes the command line before and after yargs, so that keys and values stay text and the operands after `--` are
  * preserved.
  */
+import { completionOption } from './completion.js';
 import { inKebabCase } from './yargs.js';
 
 /**
@@ -11,29 +12,24 @@ import { inKebabCase } from './yargs.js';
 const operandMark = '\u0000operand';
 
 /**
- * Whether a word that begins with a dash cannot be an option: a lone dash, `- milk`, `-----BEGIN`, `-5s`, or several words
- * such as `-Xmx1g -server`. yargs itself recognizes negative numbers.
+ * Whether a word begins with a dash but cannot be an option: a lone dash, `- milk`, `-----BEGIN` or `-5s`. yargs itself
+ * recognizes negative numbers. A word such as `--bucket users` is not text, because it may be a quoted shell variable.
  */
-function isDashedText(word: string): boolean {
-  if (!word.startsWith('-') || /^-(\d+|\d*\.\d+)$/.test(word)) return false;
-  if (!/^--?[A-Za-z]/.test(word)) return true;
-  const hasAttachedValue = /^--?[\w-]+=|^-[A-Za-z]\W/.test(word);
-  return /\s/.test(word) && !hasAttachedValue;
-}
+const isDashedText = (word: string): boolean => /^-(?!-?[A-Za-z]|\d*\.?\d+$)/.test(word);
 
 /**
- * Replaces operands with placeholders. `argumentsFrom` is the index of the first word after the command's name, if the
- * command's arguments are data.
+ * Replaces operands with placeholders. From the index `textFrom` on, the word `help` is an operand.
  */
 export function hideOperands(
   argv: readonly string[],
-  argumentsFrom = argv.length,
+  textFrom = argv.length,
 ): { visible: string[]; operands: readonly string[] } {
   const end = argv.includes('--') ? argv.indexOf('--') : argv.length;
   const operands: string[] = [];
   const hide = (operand: string): string => `${operandMark}${operands.push(operand) - 1}`;
   // yargs treats a final `help` as the help command, which would swallow a key or value.
-  const isText = (word: string, at: number): boolean => (word === 'help' && at >= argumentsFrom) || isDashedText(word);
+  const isText = (word: string, at: number): boolean =>
+    (word === 'help' && at >= textFrom) || word === completionOption || isDashedText(word);
   const before = joinRepeated(argv.slice(0, end)).map((word, at) => (isText(word, at) ? hide(word) : word));
   return { visible: [...before, ...argv.slice(end + 1).map(hide)], operands };
 }

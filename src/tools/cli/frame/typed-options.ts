@@ -38,6 +38,16 @@ const hasSeveralValues = (typed: readonly TypedOption[], option: string): boolea
 export const overriddenSelectors = (typed: readonly TypedOption[]): readonly string[] =>
   selectors.filter((name) => hasSeveralValues(typed, name));
 
+/**
+ * yargs reads the one word `-t 5s` as an option with its value, and `-h is short` as `--no-help`. Throws a UsageError for
+ * the latter, and for the former if the command would then take its value from standard input.
+ */
+export function refuseSentenceAsOption(words: readonly string[], lacksValue: boolean): void {
+  const sentence = words.find((word) => (lacksValue ? /^-[A-Za-z]\s/ : /^-h\s/).test(word));
+  if (sentence === undefined) return;
+  throw new UsageError(`${JSON.stringify(sentence)} begins like an option. If it is an argument, put it after --`);
+}
+
 /** Throws a UsageError that names the option whose value would be lost. */
 export function refuseLostValues(parser: Argv, typed: readonly TypedOption[], args: Arguments): void {
   const positionals = positionalsOf(parser);

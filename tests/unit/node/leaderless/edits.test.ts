@@ -182,7 +182,7 @@ test('only a small edit without an increment is sent again', (t) => {
 
 test('a client refuses an edit below feature level 15', (t) => {
   const prepareAt = (level: number) => () => prepareForLevel(putOperation({ kind: Edit }), { level } as ClusterMap);
-  t.throws(prepareAt(14), { code: 'CONFIG', message: /feature level 15 is needed .* the cluster has 14/ });
+  t.throws(prepareAt(14), { code: 'CONFIG', message: /feature level 15 is needed .* the cluster has level 14/ });
   t.notThrows(prepareAt(15));
 });
 

@@ -203,7 +203,10 @@ test('a restore refuses a name that no bucket can have before it asks the cluste
   const { store, at } = await backupsOf(t, 'F');
   const parts = { client: {} as RingraftClient, signal: new AbortController().signal };
   const options = { bucket: at(0).buckets[0]?.name, as: 'Orders.old', prefix: undefined, replaces: false };
-  await t.throwsAsync(planRestore(parts, await findMoment(store), options), { code: 'BAD_REQUEST', message: /named/ });
+  await t.throwsAsync(planRestore(parts, await findMoment(store), options), {
+    code: 'BAD_REQUEST',
+    message: /^invalid bucket name/,
+  });
 });
 
 test('a running archive abandons a chain with a missing or short file, and reports why', async (t) => {

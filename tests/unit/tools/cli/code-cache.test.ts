@@ -3,7 +3,7 @@
  * package whose bundle is a few lines.
  */
 import { execFileSync } from 'node:child_process';
-import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { packageRoot } from '../../../../src/base/index.js';
@@ -37,7 +37,7 @@ class Installation {
 const withInstallation = (work: (installation: Installation) => void): Promise<void> =>
   inDirectory('code-cache', async (home) => work(new Installation(home)));
 
-test('a cache file is written once, and again if V8 rejects it or others can write to it', (t) =>
+test('a cache file is written once, and again if it is damaged or others can write to it', (t) =>
   withInstallation((kvctl) => {
     kvctl.run();
     const [file = ''] = kvctl.files();
@@ -49,6 +49,8 @@ test('a cache file is written once, and again if V8 rejects it or others can wri
     };
     t.false(isRewritten());
     writeFileSync(file, 'damaged');
+    t.true(isRewritten());
+    writeFileSync(file, readFileSync(file).fill(0, 64, 192));
     t.true(isRewritten());
     chmodSync(file, 0o666);
     t.true(isRewritten());

@@ -13,15 +13,13 @@ const texts = [
   '---',
   '--- \na: 1',
   '-----BEGIN KEY-----',
-  '-Xmx512m -Dhost=a',
-  '-hello world',
   '-5s',
   '-1.5e3',
   '-5',
   '-> there',
   '-- a comment',
-  '--so it is',
   '-é',
+  '--get-yargs-completions',
 ];
 
 test('text that cannot be an option is a key or a value', async (t) => {
@@ -31,7 +29,7 @@ test('text that cannot be an option is a key or a value', async (t) => {
     t.is(client.valueOf(text)?.toString(), text);
     t.is(String((await kvctl(['get', text], { client })).out), text);
     t.is(String((await kvctl(['count', '--prefix', text], { client })).out), '1\n');
-    t.is((await kvctl(['del', text], { client })).code, 0, text);
+    t.is((await kvctl(['del', '-b', 'default', text], { client })).code, 0, text);
     t.is(client.entries.size, 0, text);
   }
 });
@@ -73,6 +71,10 @@ test('a line that may mean something else fails, and says what to type', async (
     ['-p 6379 get k', /unknown option -p\. To name a server/],
     ['put k --help', /nothing was done, because --help was read as an option/],
     ['put k --version', /nothing was done, because --version/],
+    ['del help', /nothing was done, because help was read as a request/],
+    ['bucket create help', /nothing was done/],
+    ['get k --version', /nothing was done, because --version/],
+    ['exporter --port 9100', /unknown option --port\. (Did you mean|See kvctl exporter)/],
     ['del a -h', /nothing was done, because -h/],
     ['put k -hello', /unknown option -hello\. If it is an argument, put it after --/],
     ['put k -Xmx512m', /unknown option -Xmx512m\. If it is an argument, put it after --/],
@@ -91,6 +93,22 @@ test('a line that may mean something else fails, and says what to type', async (
     const { code, err } = await kvctl(line.split(' '), { client });
     t.regex(err, message, line);
     t.deepEqual([code, client.calls], [2, []], line);
+  }
+});
+
+test('one word with an option and a space is refused', async (t) => {
+  for (const argv of [
+    ['del', 'k', '--bucket users'],
+    ['del', 'k', '--dry-run --yes'],
+    ['del', 'k', '-h is short'],
+    ['put', 'k', '-t 5s'],
+    ['put', 'k', '-hello world'],
+    ['put', 'k', '-Xmx512m -Dhost=a'],
+  ]) {
+    const client = new FakeClient();
+    const { code, err } = await kvctl(argv, { client });
+    t.deepEqual([code, client.calls], [2, []], err);
+    t.regex(err, /put it after --|Did you mean --/);
   }
 });
 

@@ -80,7 +80,10 @@ test('invalid pairs are refused before anything is sent', async (t) => {
 test('del removes several keys in one request, and names those that were not there', async (t) => {
   const client = await filled('a', 'b', '-c', 'd');
   const { code, out, err } = await kvctl(['del', 'a', 'none', '--', '-c'], { client });
-  t.deepEqual([code, out.toString(), err], [3, '', 'kvctl: NOT_FOUND: no such key: none\n']);
+  t.deepEqual(
+    [code, out.toString(), err],
+    [3, '', 'kvctl: NOT_FOUND: no such key: none\ndeleted 2 keys of bucket default: a, -c\n'],
+  );
   t.deepEqual(keysOf(client), ['b', 'd']);
   const json = await kvctl(['del', 'b', 'none', '-o', 'json'], { client });
   t.is(json.code, 3);
@@ -171,7 +174,7 @@ test('more keys than fit in a request are removed, and a failure says how far it
   t.deepEqual([code, out.toString()], [5, '']);
   t.regex(
     err,
-    /removed 1,000 keys before the error; run the command again to remove the rest\nkvctl: NO_LEADER: some keys were removed; then: no leader \(outcome unknown: it may have taken effect, or may still do so\)\n$/,
+    /removed 1,000 keys before the error; run the command again to remove the rest\nkvctl: NO_LEADER: some keys were removed; then: no leader; run `kvctl status` .* \(outcome unknown: it may have taken effect, or may still do so\)\n$/,
   );
 });
 

@@ -142,7 +142,13 @@ test('with -o json errors are JSON on standard error', async (t) => {
   client.failure = new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' });
   const { code, err, out } = await kvctl(['put', 'k', 'v', '-o', 'json'], { client });
   t.is(code, 6);
-  t.deepEqual(JSON.parse(err), { error: { code: 'TIMEOUT', message: 'no answer', happened: 'unknown' } });
+  t.deepEqual(JSON.parse(err), {
+    error: {
+      code: 'TIMEOUT',
+      message: 'no answer; run `kvctl status` and start the nodes that are down (in a local cluster: `kvctl up`)',
+      happened: 'unknown',
+    },
+  });
   t.is(out.length, 0);
 });
 

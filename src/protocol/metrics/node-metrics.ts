@@ -115,7 +115,7 @@ const releasedAsGauges: ReadonlySet<string> = new Set([
 
 function noteCounts({ counters }: NodeStatus, { gauge, counter }: MetricSink): void {
   for (const [name, value] of Object.entries(counters)) {
-    const help = `The value ${name} of the node status (\`kvctl status -o json\`)`;
+    const help = `The internal counter ${name} of the node`;
     if (!amounts.has(name)) {
       counter(`${snakeCase(name)}_total`, `${help}, counted since the node started`, value);
       if (releasedAsGauges.has(name)) gauge(snakeCase(name), `${help}, counted since the node started`, value);

@@ -58,7 +58,7 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
       'client/direct',
       'Client',
       client,
-      `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany paged ordered stamped snapshots bucketNamed hasSingleServer homeDoor errorOfRepeat beginClose close`,
+      `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany paged ordered stamped snapshots bucketNamed hasSingleServer maxPayloadBytes homeDoor errorOfRepeat beginClose close`,
     ],
     ['client/nats-kv', 'Kvm', [], 'open create list'],
     [

@@ -17,6 +17,7 @@ const ndjson = (...rows: object[]): string => rows.map((row) => `${JSON.stringif
 const good = { key: 'good', value: '1' };
 const sized = (key: string, bytes: number): object => ({ key, value: 'x'.repeat(bytes) });
 const user = (key: string, email: unknown): object => ({ key, value: { email } });
+const members = (length: number): string[] => Array.from({ length }, (_, at) => `m${at}`);
 const errorOf = (stderr: string): string | undefined => /^kvctl: ([A-Z_]+: (line \d+)?)/m.exec(stderr)?.[1];
 
 type Case = {
@@ -105,6 +106,27 @@ const cases: Readonly<Record<string, Case>> = {
     error: 'NOT_UNIQUE: line 1',
   },
   'a unique value that its key keeps': { isUnique: true, stored: anna, input: anna },
+  'unique values that earlier rows free': {
+    isUnique: true,
+    stored: ndjson(...Array.from({ length: 20 }, (_, at) => user(`k${at}`, at))),
+    input: ndjson(...Array.from({ length: 21 }, (_, at) => user(`k${at}`, at - 1))),
+  },
+  'a large set': { create: `${leaderless} set`, input: ndjson({ key: 'a', value: members(11_000) }) },
+  'a large set whose members expire': {
+    create: `${leaderless} set`,
+    input: ndjson({ key: 'a', value: members(11_000), ttl: '1h' }),
+    error: 'TOO_LARGE: line 1',
+  },
+  'a large set in a bucket with a TTL': {
+    create: `${leaderless} set --ttl 1h`,
+    input: ndjson({ key: 'a', value: members(11_000) }),
+    error: 'TOO_LARGE: line 1',
+  },
+  'a set in a long field of a map': {
+    create: `${leaderless} map`,
+    input: ndjson({ key: 'a', value: { ['f'.repeat(1000)]: members(1000) } }),
+    error: 'TOO_LARGE: line 1',
+  },
   'too many unique elements': {
     isUnique: true,
     input: ndjson(

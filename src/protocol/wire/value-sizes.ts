@@ -18,6 +18,18 @@ export const peerReserveBytes = 1024;
 export const maxSides = 4;
 /** The approximate encoded size of an entry of a leaderless key, apart from its field, member and value. */
 export const entryOverheadBytes = 32;
+/** Less than `entryOverheadBytes`, because a set member has no timestamp, count or value. */
+const memberOverheadBytes = 16;
+const expiryBytes = 8;
+
+/** What an entry counts towards the size of its leaderless key. `contentBytes` is its field, member and value. */
+export const leaderlessEntryBytes = (contentBytes: number, isMember: boolean, expires: boolean): number =>
+  contentBytes + (isMember ? memberOverheadBytes + (expires ? expiryBytes : 0) : entryOverheadBytes);
+
+/** The maximum length of a field name in a leaderless map. */
+export const maxFieldBytes = 1024;
+/** The maximum number of siblings of a key. Beyond it, a client has to resolve them first. */
+export const maxSiblings = 64;
 
 export const payloadForLeaderlessKey = (keyBytes: number): number => maxSides * keyBytes + peerReserveBytes;
 

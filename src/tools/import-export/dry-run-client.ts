@@ -4,6 +4,7 @@
  * Invariant: it sends only reads. Even a write whose condition cannot hold could evict keys from a cache.
  */
 import { emptyBytes, isRingraftError, mapKey, RingraftError } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
 import type {
   BatchOperation,
   Change,
@@ -14,9 +15,9 @@ import type {
   WriteOptions,
 } from '../../client/core/index.js';
 import { isKeptUnique, largePayloadBytes, type MapBucket, usualValueBytes } from '../../protocol/wire/index.js';
-import { type Limits, refusalByLimits, type Write } from './dry-run-limits.js';
+import { type Limits, type Part, refusalByLimits, type Write } from './dry-run-limits.js';
 import { QuotaForecast } from './dry-run-quota.js';
-import { UniqueForecast } from './dry-run-unique.js';
+import { memoryOf, UniqueForecast } from './dry-run-unique.js';
 import type { ImportClient } from './record.js';
 
 export type DryRunTarget = Limits & {
@@ -36,34 +37,36 @@ function valuesOf(change: Change | BatchOperation): readonly Key[] {
 }
 
 function writeOf(operation: BatchOperation): Write {
-  const { ttlMs = 0, ifAbsent = false, field } = (operation.options ?? {}) as WriteOptions;
-  const changes = 'changes' in operation ? operation.changes : [];
-  return {
-    key: bytesOf(operation.key),
-    values: (changes.length > 0 ? changes.flatMap(valuesOf) : valuesOf(operation)).map(bytesOf),
-    fields: [field, ...changes.map((change) => change.field)].filter((name) => name !== undefined).map(bytesOf),
-    ttlMs: changes.reduce((longest, change) => Math.max(longest, ('ttlMs' in change && change.ttlMs) || 0), ttlMs),
-    ifAbsent,
+  const { ifAbsent = false, ...shared } = (operation.options ?? {}) as WriteOptions;
+  const partsOf = (change: Change | BatchOperation): readonly Part[] => {
+    const { field = '', ttlMs } = { ...shared, ...change } as WriteOptions;
+    const [fieldBytes, isMember] = [Buffer.byteLength(field), change.op === 'add'];
+    return valuesOf(change).map((value) => ({ value: bytesOf(value), fieldBytes, isMember, ttlMs }));
   };
+  const parts = 'changes' in operation ? operation.changes.flatMap(partsOf) : partsOf(operation);
+  return { key: bytesOf(operation.key), parts, ifAbsent };
 }
 
 /** The operations of one leaderless record all go to the same key, and count against its limits together. */
 const joined = (writes: readonly Write[]): Write => ({
   ...(writes[0] as Write),
-  values: writes.flatMap(({ values }) => values),
-  fields: writes.flatMap(({ fields }) => fields),
-  ttlMs: writes.reduce((longest, { ttlMs }) => Math.max(longest, ttlMs), 0),
+  parts: writes.flatMap(({ parts }) => parts),
 });
 
-const pairOf = ({ key, values: [value = emptyBytes] }: Write) => ({ key, value });
+const pairOf = ({ key, parts }: Write) => ({ key, value: parts[0]?.value ?? emptyBytes });
+
+/** The memory for the rows that later rows are checked against. It holds about 200,000 short rows with a unique value. */
+const maxRememberedBytes = 48 * 1024 * 1024;
 
 export class DryRunClient implements ImportClient {
   /** What the real import may refuse although the dry run does not. */
   readonly unchecked = new Set<string>();
-  private readonly quota: QuotaForecast | undefined;
-  private readonly indexes: readonly UniqueForecast[];
+  private quota: QuotaForecast | undefined;
+  private indexes: readonly UniqueForecast[];
   /** The size of each key that would have been written. It is kept only for a quota or `ifAbsent`. */
   private readonly writtenBytes = new Map<string, number>();
+  private readonly remembered = { rows: 0, bytes: 0 };
+  private isMemoryFull = false;
   private longestAcceptedKey = 0;
   private shortestRefusedKey: { readonly bytes: number; readonly error: Error } | undefined;
   /** The calls are checked one after another, because each depends on the writes before it. */
@@ -134,12 +137,33 @@ export class DryRunClient implements ImportClient {
       if (errors[at] === undefined) this.noteUnknownLimit(target, write);
     }
     const valid = writes.filter((_, at) => errors[at] === undefined);
+    this.reserveMemory(valid);
     const stored = await this.storedBytes(target, valid);
     for (const index of this.indexes) {
       const lookups = index.lookUp(target.client, valid.map(pairOf), target.timeoutMs);
       await this.unlessDenied(lookups, 'the unique values of the stored keys');
     }
     return writes.map((write, at) => errors[at] ?? this.apply(write, stored.get(write)));
+  }
+
+  /** When the memory is used up, ends the checks that need all earlier rows: they would refuse valid ones. */
+  private reserveMemory(writes: readonly Write[]): void {
+    const { remembered, indexes, quota } = this;
+    const checks = [
+      ...(indexes.length > 0 ? ['unique indexes'] : []),
+      ...(quota === undefined ? [] : ['the quota']),
+      ...(writes[0]?.ifAbsent ? ['repeated keys'] : []),
+    ];
+    if (checks.length === 0 || this.isMemoryFull) return;
+    if (remembered.bytes > maxRememberedBytes) {
+      this.unchecked.add(`${checks.join(' and ')} beyond the first ${counted(remembered.rows, 'row')}`);
+      [this.isMemoryFull, this.indexes, this.quota] = [true, [], undefined];
+      return;
+    }
+    remembered.rows += writes.length;
+    for (const pair of writes.map(pairOf)) {
+      remembered.bytes += indexes.reduce((sum, index) => sum + index.memoryFor(pair), memoryOf(pair.key.length));
+    }
   }
 
   /** Only the nodes know `limits.maxKeyBytes`, and they apply it to reads too. */
@@ -157,9 +181,9 @@ export class DryRunClient implements ImportClient {
     }
   }
 
-  private noteUnknownLimit({ configured, maxPayloadBytes = 0 }: DryRunTarget, { values }: Write): void {
+  private noteUnknownLimit({ configured, maxPayloadBytes = 0 }: DryRunTarget, { parts }: Write): void {
     if (configured !== undefined) return;
-    const isDoubtful = maxPayloadBytes < largePayloadBytes && values.some(({ length }) => length > usualValueBytes);
+    const isDoubtful = maxPayloadBytes < largePayloadBytes && parts.some(({ value }) => value.length > usualValueBytes);
     if (isDoubtful)
       this.unchecked.add('values above 512 KiB, which the nodes refuse unless limits.maxValueBytes allows them');
     else this.unchecked.add("a lower limits.maxValueBytes in the nodes' configuration");
@@ -197,7 +221,7 @@ export class DryRunClient implements ImportClient {
     const refusal = duplicate ?? this.quota?.admit(pair.key, bytes, oldBytes);
     if (refusal !== undefined) return refusal;
     for (const index of this.indexes) index.add(pair);
-    if (write.ifAbsent || this.quota !== undefined) this.writtenBytes.set(name, bytes);
+    if (!this.isMemoryFull && (write.ifAbsent || this.quota !== undefined)) this.writtenBytes.set(name, bytes);
     return undefined;
   }
 }

@@ -2,11 +2,13 @@
 import { isOrderedKey, RingraftError } from '../../base/index.js';
 import { counted, formatCount } from '../../base/text/index.js';
 import {
-  entryOverheadBytes,
   largePayloadBytes,
+  leaderlessEntryBytes,
   type MapBucket,
+  maxFieldBytes,
   maxLargeValueBytes,
   maxOrdinaryValueBytes,
+  maxSiblings,
   maxTtlMs,
   needsPayloadWords,
   payloadForLeaderlessKey,
@@ -14,12 +16,18 @@ import {
   usualValueBytes,
 } from '../../protocol/wire/index.js';
 
-/** What a record writes to one key. In a leaderless bucket of sets or maps, `values` are the members and fields. */
+/** A value or, in a leaderless bucket of sets or maps, a member or the value of a field. */
+export type Part = {
+  readonly value: Buffer;
+  readonly fieldBytes: number;
+  readonly isMember: boolean;
+  readonly ttlMs: number | undefined;
+};
+
+/** What a record writes to one key. */
 export type Write = {
   readonly key: Buffer;
-  readonly values: readonly Buffer[];
-  readonly fields: readonly Buffer[];
-  readonly ttlMs: number;
+  readonly parts: readonly Part[];
   readonly ifAbsent: boolean;
 };
 
@@ -34,8 +42,6 @@ export type Limits = {
 
 /** No configuration allows a longer key. */
 const maxKeyBytes = 65_535;
-const maxFieldBytes = 1024;
-const maxSiblings = 64;
 
 const invalid = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
@@ -60,20 +66,24 @@ function refusalOfValue(bytes: number, { bucket, maxPayloadBytes, configured }: 
   return tooLarge('value', bytes, `which ${needsPayloadWords(neededBytes)}`);
 }
 
-function refusalOfLeaderless({ values, fields, ifAbsent }: Write, limits: Limits): RingraftError | undefined {
+function refusalOfLeaderless({ parts, ifAbsent }: Write, limits: Limits): RingraftError | undefined {
   const { bucket, maxPayloadBytes = Number.POSITIVE_INFINITY } = limits;
   if (bucket?.merging === undefined) return undefined;
   if (ifAbsent) return invalid(`--if-absent cannot be used with bucket ${bucket.name}, because it is leaderless`);
-  const field = fields.find(({ length }) => length > maxFieldBytes);
+  const field = parts.find(({ fieldBytes }) => fieldBytes > maxFieldBytes);
   if (field !== undefined)
-    return invalid(`the name of a field has ${field.length} bytes, ${beyond(maxFieldBytes, 'the maximum')}`);
-  if (bucket.merging.kind === 'siblings' && values.length > maxSiblings) {
+    return invalid(`the name of a field has ${field.fieldBytes} bytes, ${beyond(maxFieldBytes, 'the maximum')}`);
+  if (bucket.merging.kind === 'siblings' && parts.length > maxSiblings) {
     return new RingraftError(
       'CONFLICT',
-      `the key has ${formatCount(values.length)} siblings, but the maximum is ${maxSiblings}`,
+      `the key has ${formatCount(parts.length)} siblings, but the maximum is ${maxSiblings}`,
     );
   }
-  const bytes = values.reduce((sum, { length }) => sum + length + entryOverheadBytes, 0);
+  const bytes = parts.reduce(
+    (sum, { value, fieldBytes, isMember, ttlMs }) =>
+      sum + leaderlessEntryBytes(value.length + fieldBytes, isMember, (ttlMs || bucket.ttlMs) > 0),
+    0,
+  );
   const neededBytes = payloadForLeaderlessKey(bytes);
   return neededBytes > maxPayloadBytes
     ? tooLarge('leaderless key', bytes, `which ${needsPayloadWords(neededBytes)}`)
@@ -81,7 +91,7 @@ function refusalOfLeaderless({ values, fields, ifAbsent }: Write, limits: Limits
 }
 
 export function refusalByLimits(write: Write, limits: Limits): RingraftError | undefined {
-  const { key, values, ttlMs } = write;
+  const { key, parts } = write;
   const { bucket } = limits;
   if (bucket?.mirror !== undefined && bucket.merging === undefined) {
     return invalid(`bucket ${bucket.name} is a mirror, and accepts no writes before \`kvctl mirror promote\``);
@@ -90,7 +100,7 @@ export function refusalByLimits(write: Write, limits: Limits): RingraftError | u
   if (bucket?.ringTag === undefined && isOrderedKey(key)) {
     return invalid('the key begins with the bytes 7b ff fe fd fc, which are reserved');
   }
-  if (ttlMs > maxTtlMs) return invalid('the TTL must be at most ten years');
-  const longest = values.reduce((bytes, { length }) => Math.max(bytes, length), 0);
+  if (parts.some(({ ttlMs = 0 }) => ttlMs > maxTtlMs)) return invalid('the TTL must be at most ten years');
+  const longest = parts.reduce((bytes, { value }) => Math.max(bytes, value.length), 0);
   return refusalOfValue(longest, limits) ?? refusalOfLeaderless(write, limits);
 }

@@ -14,6 +14,9 @@ import { quoted } from './record.js';
 
 const maxLookupsInFlight = 32;
 
+/** The approximate memory of an entry of a `Map` with a text of this length. */
+export const memoryOf = (length: number): number => 100 + length;
+
 type Pair = { readonly key: Buffer; readonly value: Buffer };
 
 export class UniqueForecast {
@@ -69,6 +72,10 @@ export class UniqueForecast {
       );
     }
     return undefined;
+  }
+
+  memoryFor(pair: Pair): number {
+    return this.valuesOf(pair).reduce<number>((sum, value) => sum + memoryOf(String(value).length), 0);
   }
 
   add(pair: Pair): void {

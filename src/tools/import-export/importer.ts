@@ -7,6 +7,7 @@
  * 2. Every record before the line `allBefore` was stored, left out on purpose, or put aside in the rejects file.
  * 3. Unless the import stops early, every record is counted once in `Stored` or passed to `putAside`.
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
+ * 5. A record is not refused for a unique value that an earlier write frees.
  */
 import { isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../../base/index.js';
 import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
@@ -68,6 +69,8 @@ export type StoreOptions = {
   readonly holdsSiblings?: boolean;
   /** Returns a record's values in the bucket's unique indexes. */
   readonly uniqueValuesOf?: ((record: ImportedRecord) => readonly string[]) | undefined;
+  /** Whether the client applies writes in the order of the calls, so that none can overtake an earlier one. */
+  readonly appliesInOrder?: boolean;
   readonly pace?: Pace | undefined;
   readonly wallMs?: () => number;
 };
@@ -121,6 +124,9 @@ const none: readonly string[] = [];
 
 const sharesAny = (batch: Batch | undefined, uniqueValues: readonly string[]): boolean =>
   uniqueValues.length > 0 && uniqueValues.some((value) => batch?.uniqueValues.has(value));
+
+const isDuplicate = (outcome: Settled<unknown> | undefined): boolean =>
+  outcome?.ok === false && isRingraftError(outcome.error, 'NOT_UNIQUE');
 
 /** Never rejects: an error is returned in `failure`. */
 export async function storeRecords(
@@ -258,7 +264,7 @@ class Importer {
     this.batch = undefined;
     if (this.inFlight.length >= batchesInFlight) await Promise.race(this.inFlight.map(({ done }) => done));
     await this.keepToRate(batch.records.size);
-    const done = this.send(batch)
+    const done = this.send(batch, this.inFlight)
       .catch((error: unknown) => {
         this.stop(batch.firstLine, withLine(batch.firstLine, error));
       })
@@ -276,12 +282,12 @@ class Importer {
     if (waitMs > 0) await pace.pause(waitMs);
   }
 
-  private async send({ records, keyless }: Batch): Promise<void> {
+  private async send({ records, keyless }: Batch, earlier: readonly Sent[]): Promise<void> {
     const { ifAbsent = false, onStored } = this.options;
     for (const record of keyless) this.refuse(withoutKey(record));
     for (let waiting = [...records.values()]; waiting.length > 0; ) {
       const tried = waiting.map((others) => (ifAbsent ? others.shift() : others.pop()) as ImportedRecord);
-      const settled = await this.put(tried);
+      const settled = await this.putAfter(earlier, tried);
       const stored = tried.filter((_, at) => settled[at]?.ok);
       this.done.stored += stored.length;
       for (const { line } of stored) this.done.lastStoredLine = Math.max(this.done.lastStoredLine, line);
@@ -294,6 +300,28 @@ class Importer {
         return false;
       });
     }
+  }
+
+  /**
+   * A duplicate may have overtaken the write that frees its value, so the duplicates are sent again once the earlier
+   * writes have ended. Only if one of them is then stored, which may free another value, do the rest follow one by one.
+   */
+  private async putAfter(
+    earlier: readonly Sent[],
+    records: readonly ImportedRecord[],
+  ): Promise<readonly Settled<unknown>[]> {
+    const settled = [...(await this.put(records))];
+    const duplicates = [...settled.keys()].filter((at) => isDuplicate(settled[at]));
+    if (duplicates.length === 0 || this.options.appliesInOrder) return settled;
+    const retry = async (places: readonly number[]): Promise<void> => {
+      const outcomes = await this.put(places.map((at) => records[at] as ImportedRecord));
+      for (const [nth, at] of places.entries()) settled[at] = outcomes[nth] as Settled<unknown>;
+    };
+    await Promise.all(earlier.map(({ done }) => done));
+    await retry(duplicates);
+    if (!duplicates.some((at) => settled[at]?.ok)) return settled;
+    for (const at of duplicates) if (isDuplicate(settled[at])) await retry([at]);
+    return settled;
   }
 
   private async put(records: readonly ImportedRecord[]): Promise<readonly Settled<unknown>[]> {

@@ -5,6 +5,7 @@
 import { emptyBytes, highest } from '../../../base/index.js';
 import {
   type MergeKind,
+  maxSiblings,
   needsPayloadWords,
   OperationKind,
   payloadForLeaderlessKey,
@@ -51,8 +52,6 @@ export type Changed = {
 
 export type WriteDot = { readonly actor: number; readonly number: number; readonly timeUs: number };
 
-/** The maximum number of siblings of a key. Beyond it, a client has to resolve them first. */
-export const maxSiblings = 64;
 /**
  * A context whose timestamp is further ahead than this is refused as forged, because it could exhaust the range of
  * timestamps. It is accepted if a stored entry is that new: otherwise a client that read a value stamped by a wrong

@@ -1,7 +1,7 @@
 /** Validation: which operations are allowed for each merge kind, and for the current type of a map field. */
 import { isUtf8 } from 'node:buffer';
 import type { ErrorCode } from '../../../base/index.js';
-import { type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
+import { type MergeKind, maxFieldBytes, OperationKind } from '../../../protocol/wire/index.js';
 import { type Entry, EntryKind } from './entry.js';
 import { isShown } from './expiry.js';
 
@@ -51,8 +51,6 @@ const usage: Readonly<Record<MergeKind, string>> = {
   flag: 'enable, disable and del',
   map: 'put, touch, incr, add, remove, enable and disable, each with a field, and del',
 };
-
-export const maxFieldBytes = 1024;
 
 const bad = (message: string): Refusal => ({ code: 'BAD_REQUEST', message });
 

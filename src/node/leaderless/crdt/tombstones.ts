@@ -5,21 +5,20 @@
  * that a concurrent older write no longer loses to the deletion.
  */
 
-import { entryOverheadBytes } from '../../../protocol/wire/index.js';
+import { leaderlessEntryBytes } from '../../../protocol/wire/index.js';
 import { countOf, isCountTombstone, ownerOf } from './counts.js';
 import type { CrdtObject } from './crdt-object.js';
 import { type Entry, EntryKind } from './entry.js';
 import { withDot } from './version-vector.js';
 
-/** Less than `entryOverheadBytes`, because a set member has no timestamp, count or value. */
-const memberOverheadBytes = 16;
-const expiryBytes = 8;
-
 export function bytesOf(entries: readonly Entry[]): number {
   let bytes = 0;
   for (const { kind, value, member, field, expiresAtMs } of entries) {
-    bytes += value.length + member.length + field.length;
-    bytes += kind === EntryKind.Member ? memberOverheadBytes + (expiresAtMs > 0 ? expiryBytes : 0) : entryOverheadBytes;
+    bytes += leaderlessEntryBytes(
+      value.length + member.length + field.length,
+      kind === EntryKind.Member,
+      expiresAtMs > 0,
+    );
   }
   return bytes;
 }

@@ -36,7 +36,7 @@ import {
   whole,
   withFirstKey,
 } from '../../import-export/index.js';
-import { exitCodes, json, type Progress, startProgress, write } from '../../terminal/index.js';
+import { exitCodes, inLines, json, type Progress, startProgress, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { namesOtherBucket } from '../parts/bucket-as-file.js';
@@ -231,7 +231,7 @@ async function importAll(
   } finally {
     progress.stop();
     keys.close();
-    for (const text of report.notes) err.write(`${text}\n`);
+    for (const text of report.notes) err.write(`${inLines(text)}\n`);
     const hasAllRows = !flag(args, 'dryRun') && choice.fromLine === 1 && choice.prefix === undefined;
     const isOk = code === exitCodes.ok;
     const isIdle = report.account.isEmpty && !(isOk && (args.file ?? args.fromNatsKv) !== undefined);
@@ -362,7 +362,11 @@ async function dryRun(context: Context, args: Arguments, work: Work, progress: P
   });
   const client = new DryRunClient(target);
   const rejects = work.aside ?? refusals;
-  const options = { ...storeOptions(context, args, work, target?.bucket), putAside: rejects.take };
+  const options = {
+    ...storeOptions(context, args, work, target?.bucket),
+    putAside: rejects.take,
+    appliesInOrder: true,
+  };
   const done = await storeRecords(
     client,
     context.args.bucket,
@@ -375,10 +379,10 @@ async function dryRun(context: Context, args: Arguments, work: Work, progress: P
   const failure = refusals.firstOr(done.failure) ?? missingBucket;
   const { what } = work.opened;
   if (context.args.output !== 'json') {
-    if (failure === undefined || balance.stored > 0) await write(io.out, `${what}: ${preview.text(context)}`);
+    if (failure === undefined || balance.stored > 0) await write(io.out, inLines(`${what}: ${preview.text(context)}`));
   } else if (failure === undefined)
     await write(io.out, json({ is: what, ...preview.fields, ...balanceFields(balance) }));
-  io.err.write(`${balanceText(balance, 'to store')}\n${refusals.text(done.failure)}`);
+  io.err.write(`${balanceText(balance, 'to store')}\n${inLines(refusals.text(done.failure))}`);
   if (unreachable !== undefined) io.err.write(`only the file was checked, not the bucket: ${unreachable}\n`);
   const unchecked = [...client.unchecked, 'free disk space', 'writes by other clients'];
   if (target !== undefined && failure === undefined) io.err.write(`not checked: ${unchecked.join('; ')}\n`);

@@ -9,6 +9,10 @@ import type { Context } from '../frame/context.js';
 import { bucketFacts } from './bucket-facts.js';
 
 const sampledKeys = 50;
+/** A sample ends with the value that takes it past this size. */
+const sampledBytes = 1_000_000;
+
+type Pair = Pick<ScanItem, 'key' | 'value'>;
 
 const isNumber = (text: string): boolean => /^-?(0|[1-9]\d{0,14})([.,]\d+)?$/.test(text);
 const isBoolean = (text: string): boolean => /^(true|false)$/i.test(text);
@@ -20,17 +24,32 @@ const remedy = (what: string): string =>
   `Store them as JSON ${what}; for a CSV or TSV file, import it again with --types auto`;
 
 /** The non-empty strings that an index on `path` holds for the items. */
-function stringsIn(items: readonly ScanItem[], path: string): readonly string[] {
+function stringsIn(items: readonly Pair[], path: string): readonly string[] {
   const source = parseSource(path);
   if (source.type === 'key') return [];
   const values = items.flatMap(({ key, value }) => indexedValues(source, key, value));
   return values.filter((value): value is string => typeof value === 'string' && value !== '');
 }
 
-async function collected(items: AsyncIterable<ScanItem>): Promise<readonly ScanItem[]> {
-  const all: ScanItem[] = [];
-  for await (const item of items) all.push(item);
+async function collected(items: AsyncIterable<Pair>): Promise<readonly Pair[]> {
+  const all: Pair[] = [];
+  let bytes = 0;
+  for await (const item of items) {
+    all.push(item);
+    bytes += item.value.length;
+    if (bytes > sampledBytes) break;
+  }
   return all;
+}
+
+/** Reads the values one by one, because a scan with values would first fetch a page from every shard. */
+async function* firstPairs(context: Context, bucket: string): AsyncGenerator<Pair> {
+  const { timeoutMs } = context;
+  const client = await context.connectKeys();
+  for await (const { key } of client.scan(bucket, { keysOnly: true, limit: sampledKeys, timeoutMs })) {
+    const found = await client.get(bucket, key, { timeoutMs });
+    if (found !== undefined) yield { key, value: found.value };
+  }
 }
 
 function ignoreRefusal(error: unknown): undefined {
@@ -40,9 +59,7 @@ function ignoreRefusal(error: unknown): undefined {
 
 /** For a new index: examines the first keys of the bucket. */
 export async function warnOfTextInBucket(context: Context, bucket: string, path: string): Promise<void> {
-  const client = await context.connectKeys();
-  const scan = client.scan(bucket, { limit: sampledKeys, timeoutMs: context.timeoutMs });
-  const strings = stringsIn((await collected(scan).catch(ignoreRefusal)) ?? [], path);
+  const strings = stringsIn((await collected(firstPairs(context, bucket)).catch(ignoreRefusal)) ?? [], path);
   const what = strings.every(isNumber) ? 'numbers' : strings.every(isBoolean) ? 'booleans' : undefined;
   if (strings.length === 0 || what === undefined) return;
   const found = `${path} holds ${what} as text, such as ${JSON.stringify(strings[0])}`;

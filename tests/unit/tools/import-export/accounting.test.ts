@@ -102,9 +102,9 @@ test('a row that is refused replaces no other row of its key', async (t) => {
 test('a row that violates a unique index is put aside', async (t) => {
   class Unique extends FakeClient {
     override async putMany(...args: Parameters<FakeClient['putMany']>) {
-      const [first] = await super.putMany(args[0], args[1].slice(0, 1), args[2]);
+      const stored = this.entries.size === 0 ? await super.putMany(args[0], args[1].slice(0, 1), args[2]) : [];
       const refused = { ok: false, error: new RingraftError('NOT_UNIQUE', 'another key has the same value') } as const;
-      return [first ?? refused, refused];
+      return args[1].map((_, at) => stored[at] ?? refused);
     }
   }
   const { summary } = await imported('key,value\na,1\nb,1\n', skipping, { client: new Unique() });

@@ -87,8 +87,14 @@ export class ColumnSurvey {
   private numbers = 0;
   private booleans = 0;
   private others = 0;
-  /** The first cell that is not a plain number, with the reason. */
+  /** The first cell that the type `number` would refuse. */
+  private textCell: string | undefined;
+  /** The first cell such as `NA`. */
+  private missingCell: string | undefined;
+  /** The first number that may be a code, with the reason. */
   private obstacle: string | undefined;
+  /** What the type `number` would drop from the cells. */
+  readonly losses = new Set<string>();
   /** The first cell such as `1.10`. It is a price if all cells have as many decimals, and may otherwise be a version. */
   private paddedCell: string | undefined;
   private decimals: number | undefined;
@@ -109,13 +115,19 @@ export class ColumnSurvey {
     if (text === '') return;
     const where = (): string => detached(`${quoted(text)} in line ${line}`);
     const json = numberIn(text, this.decimalMark);
+    if (json === undefined && missingValue.test(text)) {
+      this.missingCell ??= where();
+      return;
+    }
     if (json === undefined) {
       if (/^(true|false)$/i.test(text)) this.booleans++;
       else this.others++;
-      this.obstacle ??= `${where()} is not a number`;
+      this.textCell ??= where();
       return;
     }
     this.numbers++;
+    if (text.startsWith('+')) this.losses.add('plus signs');
+    if (/^[+-]?0\d/.test(text)) this.losses.add('leading zeros');
     const doubt = this.obstacle === undefined ? doubtAbout(text, json) : undefined;
     if (doubt !== undefined) this.obstacle = `${where()} ${doubt}`;
     const fraction = json.split('.')[1];
@@ -127,17 +139,29 @@ export class ColumnSurvey {
     else this.hasClearDecimals = true;
   }
 
+  /** Whether the type `number` would accept every cell. */
+  get canBeNumbers(): boolean {
+    return this.textCell === undefined;
+  }
+
   get type(): ColumnType {
+    return this.missingCell === undefined ? this.typeWithNulls : 'string';
+  }
+
+  /** The type if cells such as `NA` are missing values, as they are in a column that `--types` names. */
+  get typeWithNulls(): ColumnType {
     if (this.numbers > 0) return this.doubt === undefined ? 'number' : 'string';
     return this.booleans > 0 && this.others === 0 ? 'boolean' : 'string';
   }
 
   /** Why the column is no number column, if at least half of its cells are numbers. */
   get reasonForText(): string | undefined {
-    return this.numbers > 0 && this.numbers >= this.booleans + this.others ? this.doubt : undefined;
+    if (this.numbers === 0 || this.numbers < this.booleans + this.others) return undefined;
+    return this.doubt ?? (this.missingCell && `${this.missingCell} is not a number`);
   }
 
   private get doubt(): string | undefined {
+    if (this.textCell !== undefined) return `${this.textCell} is not a number`;
     if (this.obstacle !== undefined) return this.obstacle;
     if (this.paddedCell !== undefined && (this.hasMixedDecimals || /version|release|^ver$/i.test(this.name))) {
       return `${this.paddedCell} may be a version`;

@@ -15,7 +15,8 @@ import {
 import { readLines, readList, readMap, readSequence, readWrapped, twoLists } from './json-records.js';
 import { endOfObject, hasSecondValue, JsonReader, membersIn } from './json-text.js';
 import type { Advising } from './key-advice.js';
-import { type Frame, inGroups, type Opened, type Parsed, type Reports } from './record.js';
+import { refusingWithoutKey } from './missing-key.js';
+import { type Frame, type Groups, inGroups, type Opened, type Parsed, type Reports } from './record.js';
 
 export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
 
@@ -116,12 +117,18 @@ export function openJson(
   if (kind.type === 'lines' || kind.type === 'sequence') noteInnerRows(head, options);
   // The rejects file is NDJSON, unless an import with the same options would misread that.
   const rowsFrame = format === 'json' ? listFrame : undefined;
+  const checked = (groups: Groups): Groups =>
+    options.key === undefined && (options.fromLine ?? 1) === 1 ? refusingWithoutKey(groups) : groups;
   if (kind.type === 'lines')
-    return { what: 'NDJSON', records: readLines(text, rowReader(options), options.fromLine), frame: rowsFrame };
+    return {
+      what: 'NDJSON',
+      records: checked(readLines(text, rowReader(options), options.fromLine)),
+      frame: rowsFrame,
+    };
   const json = new JsonReader(text);
   const opened = (what: string, records: AsyncIterable<Parsed>, frame: Frame | undefined): Opened => ({
     what,
-    records: inGroups(records),
+    records: checked(inGroups(records)),
     frame,
   });
   switch (kind.type) {

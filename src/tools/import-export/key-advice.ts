@@ -24,9 +24,17 @@ function rankOf({ name }: SampledColumn): number {
 const isUnique = ({ name, cells }: SampledColumn): boolean =>
   name !== '' && cells.every((cell) => Boolean(cell?.trim())) && new Set(cells).size === cells.length;
 
+/** A terminal would act on such a name when the command is shown or pasted. */
+export const hasControls = (name: string): boolean => /\p{Cc}/u.test(name);
+
+const withPlaceholder = ([name, value]: readonly [string, string | true]) =>
+  [name, value === true || !hasControls(value) ? value : name === 'delimiter' ? 'DELIMITER' : 'FIELD'] as const;
+
 /** Ends a message with a command on a line of its own. */
 export const toRun = ({ commandWith }: Advising, options: AddedOptions): string =>
-  commandWith === undefined ? '' : `, run:\n  ${commandWith(options)}`;
+  commandWith === undefined
+    ? ''
+    : `, run:\n  ${commandWith(Object.fromEntries(Object.entries(options).map(withPlaceholder)))}`;
 
 /** `noun` is what the format calls a column. `others` are the options that the file needs besides `--key`. */
 export function keyAdvice(

@@ -16,13 +16,25 @@ const footerWords = /^\s*((grand )?totals?:?\s*$|sum:?\s*$|(sources?|notes?):)/i
 /** A row this close to the end of the file may be a footer. */
 const maxFooterLength = 2000;
 
+/** A footer may have this many rows that look like data, such as averages below the totals. */
+const maxFooterRows = 5;
+
+const commentMarkOf = (source: string): string | undefined => /^(#|\/\/|--(?= )|%)/.exec(source)?.[0];
+const commentOption = (mark: string): string => `--comment${mark === '--' ? '=' : ' '}${shellWord(mark)}`;
+
 const filledIn = (cells: Cells): number => cells.filter((cell) => cell?.trim() !== '').length;
 
 export class NonRows {
-  /** The imported rows that begin with `#` in a file with comments. */
-  private commentLike: Seen | undefined;
-  /** The last rows, as long as all of them look like a footer. */
+  /** The imported rows that look like comments, by their mark. */
+  private readonly commentLike = new Map<string, Seen>();
+  /** The last rows, from the first one that looks like a footer. */
   private footerLike: Seen | undefined;
+  /** Whether a row that looks like data follows that one. */
+  private hasDataInFooter = false;
+  /** Whether the first row has a space after a delimiter. Otherwise such a space is a sign of prose. */
+  private isPadded: boolean | undefined;
+  /** The first comment of several lines. */
+  private longComment: string | undefined;
   /** The line below the last imported row. */
   private nextLine: number | undefined;
 
@@ -36,51 +48,69 @@ export class NonRows {
   reasonToSkip(text: string, at: number, line: number): string | undefined {
     const { comment, toLine = line } = this.options;
     if (line > toLine) return 'after --to-line';
-    const isComment =
-      comment === undefined ? this.layout.hasComments && text.startsWith('# ', at) : text.startsWith(comment, at);
-    return isComment ? 'comment' : undefined;
+    return comment !== undefined && text.startsWith(comment, at) ? 'comment' : undefined;
   }
 
-  /** Whether a line is a comment although its `#` is not followed by a space. */
+  /** Whether a row is a comment like those above the table. Like any row, it extends to the end of its quoted cells. */
   isComment(source: string, cells: Cells, isValidRow: boolean): boolean {
     if (!this.layout.hasComments || this.options.comment !== undefined || !source.startsWith('#')) return false;
-    return cells.length === 1 || (!isValidRow && cells.length < this.width);
+    return source[1] === ' ' || cells.length === 1 || (!isValidRow && cells.length < this.width);
+  }
+
+  onComment(line: number, lines: number): void {
+    if (lines > 1) this.longComment ??= `lines ${line} to ${line + lines - 1}`;
   }
 
   onImported(source: string, cells: Cells, line: number, lines: number): void {
     const seen = (): Seen => ({ line, text: quoted(source), count: 0 });
-    if (this.layout.hasComments && this.options.comment === undefined && source.startsWith('#')) {
-      this.commentLike ??= seen();
-      this.commentLike.count++;
+    const isShort = cells.length < this.width;
+    const hasSpace = source.includes(`${this.layout.delimiter} `);
+    this.isPadded ??= hasSpace;
+    const mark = commentMarkOf(source);
+    const isLikeThoseAbove = mark === '#' && this.layout.hasComments && this.options.comment === undefined;
+    const isCommentLike = mark !== undefined && (isLikeThoseAbove || isShort || source[mark.length] === ' ');
+    if (isCommentLike) {
+      const comments = this.commentLike.get(mark) ?? seen();
+      comments.count++;
+      this.commentLike.set(mark, comments);
     }
-    const isApart = this.footerLike !== undefined || line !== this.nextLine;
-    const isFooterLike = footerWords.test(cells[0] ?? '') || (isApart && filledIn(cells) === 1);
-    if (isFooterLike && this.nextLine !== undefined && this.width > 1) this.footerLike ??= seen();
-    else this.footerLike = undefined;
+    const isApart = (this.footerLike !== undefined && !this.hasDataInFooter) || line !== this.nextLine;
+    const isProse = hasSpace && !this.isPadded && (isApart || isShort);
+    const isFooterLike = footerWords.test(cells[0] ?? '') || isProse || (isApart && filledIn(cells) === 1);
+    if (this.footerLike !== undefined && !isFooterLike) this.hasDataInFooter = true;
+    if (this.hasDataInFooter && (this.footerLike?.count ?? 0) >= maxFooterRows) {
+      [this.footerLike, this.hasDataInFooter] = [undefined, false];
+    }
+    if (isFooterLike && !isCommentLike && this.nextLine !== undefined && this.width > 1) this.footerLike ??= seen();
+    if (this.footerLike !== undefined) this.footerLike.count++;
     this.nextLine = line + lines;
   }
 
   /** The end of the error message for an invalid row. `window` is at the line below it. */
   adviceFor(source: string, cells: Cells, line: number, window: TextWindow): string {
-    const mark = /^(#|\/\/|--(?= )|%)/.exec(source)?.[0];
-    if (mark !== undefined)
-      return `. If ${quoted(source)} is a comment, add --comment${mark === '--' ? '=' : ' '}${shellWord(mark)}`;
+    const mark = commentMarkOf(source);
+    if (mark !== undefined) return `. If ${quoted(source)} is a comment, add ${commentOption(mark)}`;
     if (filledIn(cells) >= this.width || this.nextLine === undefined || window.length > maxFooterLength) return '';
     const below = window.text.slice(window.at).split(/[\r\n]+/);
     if (below.some((text) => filledIn(text.split(this.layout.delimiter)) >= this.width)) return '';
-    return `. If ${quoted(source)} is a footer, add --to-line ${(this.footerLike?.line ?? line) - 1}`;
+    const firstLine = this.hasDataInFooter ? line : (this.footerLike?.line ?? line);
+    return `. If ${quoted(source)} is a footer, add --to-line ${firstLine - 1}`;
   }
 
   notes(): readonly string[] {
-    const { commentLike: comment, footerLike: footer } = this;
-    const notes: string[] = [];
-    if (comment !== undefined) {
-      const rows = `${counted(comment.count, 'line')} beginning with # as data, such as ${comment.text} in line ${comment.line}`;
-      notes.push(`read ${rows}. To skip such lines as comments, import with --comment '#'`);
+    const { footerLike: footer, longComment } = this;
+    const notes = [...this.commentLike].map(([mark, { count, text, line }]) => {
+      const rows = `${counted(count, 'line')} beginning with ${mark} as data, such as ${text} in line ${line}`;
+      return `read ${rows}. To skip such lines as comments, import with ${commentOption(mark)}`;
+    });
+    if (longComment !== undefined) {
+      const fix = "To skip only the lines that begin with #, import with --comment '#'";
+      notes.push(`skipped ${longComment} as one comment, because one cell spans them. ${fix}`);
     }
-    if (footer !== undefined && footer.line !== comment?.line && this.options.toLine === undefined) {
-      const fix = `If it is a footer, import with --to-line ${footer.line - 1}`;
-      notes.push(`read ${footer.text} in line ${footer.line} as data. ${fix}`);
+    if (footer !== undefined && this.options.toLine === undefined) {
+      const below = footer.count > 1 ? ` and the ${counted(footer.count - 1, 'row')} below it` : '';
+      const fix = `If that is a footer, import with --to-line ${footer.line - 1}`;
+      notes.push(`read ${footer.text} in line ${footer.line}${below} as data. ${fix}`);
     }
     return notes;
   }

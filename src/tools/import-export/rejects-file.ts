@@ -6,7 +6,7 @@ import { createWriteStream, type WriteStream } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../base/index.js';
 import { counted, formatCount } from '../../base/text/index.js';
-import { guardOfPath, type Io } from '../terminal/index.js';
+import { guardOfPath, type Io, inLines } from '../terminal/index.js';
 import { ExistingFile, isDescriptor } from './existing-file.js';
 import type { BadRecord, Groups, Opened, Parsed } from './record.js';
 
@@ -76,7 +76,7 @@ export class RejectsFile {
     const options = this.source.optionsToRepeat?.();
     const how = options === undefined ? '' : ` (import it with ${options})`;
     err.write(
-      `${counted(this.count, 'record')} rejected and written to ${writtenPath}${how}:\n  ${reasons.join('\n  ')}\n`,
+      `${counted(this.count, 'record')} rejected and written to ${writtenPath}${how}:\n  ${inLines(reasons.join('\n  '))}\n`,
     );
   }
 

@@ -1,5 +1,5 @@
 /** Finds the options that a table without a key column needs. */
-import { type AddedOptions, type Advising, keyAdvice } from './key-advice.js';
+import { type AddedOptions, type Advising, hasControls, keyAdvice } from './key-advice.js';
 import {
   isComment,
   type Layout,
@@ -53,7 +53,8 @@ export function tableKeyAdvice(layout: Layout, options: TableOptions & Advising)
     rowAt({ text: source, isLast: true }, 0, { delimiter, quoting: options.quoting ?? 'csv' })?.cells ?? [];
   const data = rows.filter(({ line }) => line > (header?.line ?? first.line - 1)).map(cellsOf);
   const numbers = Array.from({ length: width }, (_, at) => String(at + 1));
-  const names = options.columns ?? header?.names ?? numbers;
+  const names =
+    options.columns ?? header?.names.map((name, at) => (hasControls(name) ? String(at + 1) : name)) ?? numbers;
   const filled = names.filter((name) => name !== '');
   if (new Set(filled).size < filled.length) return undefined;
   const columns = names
@@ -64,7 +65,7 @@ export function tableKeyAdvice(layout: Layout, options: TableOptions & Advising)
     ...(isData && heading !== undefined && { 'no-header': true }),
     ...(isData && heading !== undefined && delimiter !== ',' && { delimiter: delimiter === '\t' ? 'tab' : delimiter }),
     // A key such as 2024 could also be the number of a column.
-    ...(header?.names.some((name) => /^\d+$/.test(name)) === true && {
+    ...(header?.names.some((name) => /^\d+$/.test(name) || hasControls(name)) === true && {
       header: true,
       'skip-lines': String(header.line - 1),
     }),

@@ -86,6 +86,7 @@ class TableReader {
   private hasLateQuoting = false;
   private escapedRows = 0;
   private shortRows = 0;
+  private firstShortLine: number | undefined;
   private emptyRows = 0;
 
   constructor(
@@ -138,7 +139,7 @@ class TableReader {
         const readsOn = row === undefined || row.fault !== undefined || this.needsEvidence(row);
         if (readsOn || group.length >= maxGroupRows) yield group.splice(0);
         if (row === undefined && window.length <= maxWindowLength) await window.extend();
-        else if (row === undefined || row.fault !== undefined) group.push(await this.badRow(row));
+        else if (row === undefined || row.fault !== undefined) group.push(...(await this.badRow(row)));
         else if (readsOn) yield* this.examineQuoting();
         else this.take(row, group);
       }
@@ -174,6 +175,7 @@ class TableReader {
       return;
     }
     const isComment = this.nonRows.isComment(source, row.cells, true);
+    if (isComment) this.nonRows.onComment(line, row.lines);
     if (isComment || columns.isHeading(row.cells, line)) {
       this.options.onLeftOut?.(isComment ? 'comment' : 'repeated heading', 1);
       return;
@@ -191,7 +193,10 @@ class TableReader {
           : undefined;
       if (advice === undefined) this.nonRows.onImported(source, row.cells, line, row.lines);
       group.push(advice ? { line, source, key: record.key, error: atLine(line, `the key is empty${advice}`) } : record);
-      if (row.cells.length < columns.namedWidth) this.shortRows++;
+      if (row.cells.length < columns.namedWidth) {
+        this.shortRows++;
+        this.firstShortLine ??= line;
+      }
     } catch (error) {
       if (isWebPage(source)) throw webPageAt(line);
       const bad = badRecord(line, source, error);
@@ -276,20 +281,21 @@ class TableReader {
     return ahead.hasLateQuoting;
   }
 
-  /** Consumes a malformed row. `row` is undefined if it did not end within the maximum record length. */
-  private async badRow(row: SplitRow | undefined): Promise<Parsed> {
+  /** Consumes a malformed row, and returns it unless it is a comment line. `row` is undefined if it did not end within the maximum record length. */
+  private async badRow(row: SplitRow | undefined): Promise<readonly Parsed[]> {
     const { window } = this;
     const { line } = window;
     const extent = this.dialect.quoting === 'csv' ? await this.extentOfMisquoted() : row;
     if (extent === undefined || extent.end - window.at > maxSourceLength) throw tooLong(line);
     const source = window.text.slice(window.at, extent.end);
     window.consume(extent);
+    if (extent.lines === 1 && this.nonRows.isComment(source, [], true)) {
+      this.options.onLeftOut?.('comment', 1);
+      return [];
+    }
     const lines = extent.lines > 1 ? ` (the row has ${counted(extent.lines, 'line')})` : '';
-    return {
-      line,
-      source,
-      error: this.malformed(line, `${row?.fault ?? 'a closing quotation mark is missing'}${lines}`),
-    };
+    const error = this.malformed(line, `${row?.fault ?? 'a closing quotation mark is missing'}${lines}`);
+    return [{ line, source, error }];
   }
 
   private malformed(line: number, fault: string): RingraftError {
@@ -343,7 +349,10 @@ class TableReader {
       note(`\\t, \\n, \\\\ or \\N in ${counted(this.escapedRows, 'row')} was read as plain text. ${fix}`);
     }
     if (this.emptyRows > 0) note(`skipped ${counted(this.emptyRows, 'line')} of empty cells`);
-    if (this.shortRows > 0) note(`${counted(this.shortRows, 'row')} had fewer cells than the table has columns`);
+    if (this.shortRows > 0) {
+      const rows = counted(this.shortRows, 'row');
+      note(`${rows} had fewer cells than the table has columns, starting in line ${this.firstShortLine}`);
+    }
     for (const text of this.nonRows.notes()) note(text);
     const textNote = this.options.types === undefined ? this.columns.survey?.noteOfText(this.columns.keyAt) : undefined;
     if (textNote !== undefined) note(textNote);

@@ -1,6 +1,7 @@
 /** Detects which columns of a table hold numbers or booleans, and tells the user how they are stored. */
 import { formatCount, shellWord } from '../../base/text/index.js';
 import { ColumnSurvey, type ColumnType } from './column-types.js';
+import { hasControls } from './key-advice.js';
 import { quoted } from './record.js';
 
 /** A column with its index among the cells of a row. */
@@ -24,10 +25,17 @@ const namesOf = (columns: readonly Column[]): string => columnList(columns.map((
 
 /** How `--types` names a column. A comma would end the item. */
 export const typeItem = ({ name, at }: Column, type: ColumnType): string =>
-  `${/^$|,/.test(name) ? at + 1 : name}:${type}`;
+  `${/^$|,/.test(name) || hasControls(name) ? at + 1 : name}:${type}`;
 
 const needsComma = ({ survey, withComma }: Surveyed): boolean =>
-  survey.type === 'string' && withComma?.type === 'number';
+  survey.typeWithNulls === 'string' && withComma?.typeWithNulls === 'number';
+
+function numberAdvice(column: Surveyed): string {
+  const { canBeNumbers, losses } = column.survey;
+  if (!canBeNumbers) return '';
+  const loss = losses.size === 0 ? '' : ` (which drops ${[...losses].join(' and ')})`;
+  return `. To store numbers, add ${shellWord(typeItem(column, 'number'))} to --types${loss}`;
+}
 
 export class TableSurvey {
   rows = 0;
@@ -64,10 +72,12 @@ export class TableSurvey {
     });
     const withComma = this.columns.filter(needsComma);
     const doubtful = this.columns.filter((column) => !needsComma(column) && column.survey.reasonForText !== undefined);
-    const reasons = doubtful.slice(0, maxShownColumns).map((column) => {
-      const fix = `To store numbers, add ${shellWord(typeItem(column, 'number'))} to --types`;
-      return `stored as text: ${namesOf([column])}, because ${column.survey.reasonForText}. ${fix}`;
-    });
+    const reasons = doubtful
+      .slice(0, maxShownColumns)
+      .map(
+        (column) =>
+          `stored as text: ${namesOf([column])}, because ${column.survey.reasonForText}${numberAdvice(column)}`,
+      );
     const further = doubtful.slice(maxShownColumns);
     return [
       ...typed,
@@ -81,12 +91,17 @@ export class TableSurvey {
 
   /** The note of an import without `--types`. Numbers in the key column alone are not worth one. */
   noteOfText(keyAt: number): string | undefined {
-    const isTyped = (column: Surveyed): boolean => column.survey.type !== 'string' || needsComma(column);
+    const isTyped = (column: Surveyed): boolean => column.survey.typeWithNulls !== 'string' || needsComma(column);
     const columns = this.columns.filter((column) => column.at !== keyAt && isTyped(column));
     if (columns.length === 0) return undefined;
-    const booleans = columns.filter(({ survey }) => survey.type === 'boolean').length;
+    const booleans = columns.filter(({ survey }) => survey.typeWithNulls === 'boolean').length;
     const what = booleans === 0 ? 'numbers' : booleans === columns.length ? 'booleans' : 'numbers and booleans';
-    const options = `--types auto${columns.some(needsComma) ? ' --decimal-comma' : ''}`;
+    // Detection takes `NA` for text, so such a column must be named.
+    const named = columns.flatMap((column) => {
+      const { type, typeWithNulls } = (needsComma(column) && column.withComma) || column.survey;
+      return type === typeWithNulls ? [] : [typeItem(column, typeWithNulls)];
+    });
+    const options = `--types ${shellWord(['auto', ...named].join())}${columns.some(needsComma) ? ' --decimal-comma' : ''}`;
     const fix = `To query them as ${what}, import with ${options}`;
     return `the ${what} in ${namesOf(columns)} are stored as text, and an index compares them as text. ${fix}`;
   }

@@ -104,7 +104,12 @@ export class Refusals {
     if (this.count + Number(failure !== undefined) < 2) return '';
     const more = this.count - this.first.length;
     const reasons = [
-      ...this.first.map(({ error }) => error.message),
+      // The command's error repeats the first reason, with its command.
+      ...this.first.map(({ error }, at) =>
+        at === 0 && error === this.firstOr(failure)
+          ? error.message.replace(/:\n {2}kvctl .*$/, ' the command below')
+          : error.message,
+      ),
       ...(more === 0 ? [] : [`and ${formatCount(more)} more`]),
       ...(failure instanceof Error ? [`the check stopped early: ${failure.message}`] : []),
     ];

@@ -96,7 +96,7 @@ test('a comment is skipped if it cannot be a row, and is otherwise named', async
   const slashes = 'id,n\na,1\n// later\nb,2\n';
   t.regex((await keysOf(slashes, '--key id')).err, /line 3: .* If "\/\/ later" is a comment, add --comment \/\//);
   t.deepEqual((await keysOf(slashes, '--key id --comment //')).keys, ['a', 'b']);
-  t.deepEqual((await keysOf('# A\nid,n\n# x,"y\na,1\nb,2"\n', '--key id')).keys, ['a', 'b']);
+  t.deepEqual((await keysOf('# A\nid,n\n# x,"y\na,1\nb,2"\n', '--key id --comment #')).keys, ['a', 'b']);
 });
 
 test('a footer is named, and --to-line skips it', async (t) => {

@@ -53,10 +53,8 @@ test('one cell that may be a code keeps its whole column text, and the note name
   ] as const) {
     const { json, err } = await column(['90210', '1.9', '', cell], '--types auto');
     t.deepEqual(json, ['"90210"', '"1.9"', '""', `"${cell}"`]);
-    t.true(
-      err.includes(`stored as text: column "n", because "${cell}" in line 5 ${reason}. To store numbers, add n:number`),
-      err,
-    );
+    const fix = cell === 'true' ? '\n' : '. To store numbers, add n:number';
+    t.true(err.includes(`stored as text: column "n", because "${cell}" in line 5 ${reason}${fix}`), err);
   }
   t.deepEqual((await column(['1.10', '1.11'], '--types auto', { name: 'version' })).json, ['"1.10"', '"1.11"']);
 });

@@ -129,7 +129,7 @@ const readable: readonly Case[] = [
     'id,name,more\na,1\n',
     '--key id',
     { a: '{"id":"a","name":"1"}' },
-    /1 row had fewer cells than the table has columns/,
+    /1 row had fewer cells than the table has columns, starting in line \d/,
   ],
   ['columns without a name', ',id,,\n0,a,x,\n', '--key id', { a: '{"":"0","id":"a","column 3":"x"}' }],
   ['rows of empty cells', 'key,value\na,1\n,\n\n"",\nb,2\n', '', two, /skipped 2 lines of empty cells/],

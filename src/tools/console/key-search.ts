@@ -1,11 +1,13 @@
 /** Searches a bucket by substring or by index. A request does a bounded amount of work, and says where to continue. */
 import { keyAfter } from '../../base/index.js';
-import { parseCondition } from '../../protocol/indexes/index.js';
+import type { ScanItem } from '../../client/core/index.js';
+import { indexedValues, parseCondition, parseSource } from '../../protocol/indexes/index.js';
+import { liveBucket } from '../../protocol/wire/index.js';
 import { keyOf, maxPageBytes, pageKeys } from './keys.js';
 import type { FoundPage, KeyRow } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';
 import type { ConsoleParts } from './parts.js';
-import { keyName, keyRow } from './shown-keys.js';
+import { keyName, keyRow, previewOf } from './shown-keys.js';
 
 const maxSearchedKeys = 20_000;
 /** The number of values that are read at once. It bounds the overshoot of `maxPageBytes`. */
@@ -62,6 +64,12 @@ export async function searchKeys(parts: ConsoleParts, query: Queries['search']):
   return pageUntil(rows, last, isEnd);
 }
 
+/** The values are shown as JSON, because the index tells the number 18 from the string "18". */
+function indexedRow(item: ScanItem, { name, on }: { readonly name: string; readonly on: string }): KeyRow {
+  const values = indexedValues(parseSource(on), item.key, item.value).map((value) => JSON.stringify(value));
+  return { ...keyRow(item), indexed: `${name}: ${previewOf(Buffer.from(values.join(', ')))}` };
+}
+
 /** Returns the keys in index order. A condition without an operator is an equality, and an empty one matches all. */
 export async function findByIndex(
   { client, timeoutMs }: ConsoleParts,
@@ -69,12 +77,15 @@ export async function findByIndex(
 ): Promise<FoundPage> {
   const condition = /^\s*[=<>!]/.test(where) ? ` ${where.trimStart()}` : `=${where}`;
   const conditions = where === '' ? {} : parseCondition(index + condition).conditions;
+  const { map } = await client.map(timeoutMs);
+  const definition = liveBucket(map.buckets, bucket)?.indexes?.find(({ name }) => name === index);
   const rows: KeyRow[] = [];
   let next: string | null = null;
   const onMore = (token: string): void => {
     next = token;
   };
   const options = { limit: pageKeys, timeoutMs, onMore, ...(after !== undefined && { after }) };
-  for await (const item of client.find(bucket, { [index]: conditions }, options)) rows.push(keyRow(item));
+  for await (const item of client.find(bucket, { [index]: conditions }, options))
+    rows.push(definition === undefined ? keyRow(item) : indexedRow(item, definition));
   return { rows, next };
 }

@@ -48,7 +48,7 @@ export function keyName(key: Buffer): string {
   return text === undefined || /[\n\r]/.test(text) ? `0x${key.toString('hex')}` : text;
 }
 
-function previewOf(value: Buffer): string {
+export function previewOf(value: Buffer): string {
   // A UTF-8 character has at most four bytes.
   const start = value.subarray(0, 4 * previewLength);
   const text = textOf(value.length === start.length ? value : Buffer.from(beginningOf(start, start.length)));

@@ -85,6 +85,37 @@ async function test(): Promise<void> {
     });
   }
 
+  await t.test('a search that finds nothing names the bucket, and offers the substring searches', async (t) => {
+    for (const layout of ['', '&tree=/']) {
+      await open(`#keys?bucket=ordered&prefix=Oslo${layout}`);
+      await page.getByText('No key in bucket ordered begins with "Oslo".').waitFor();
+      t.same(await page.locator('.nothing-found a').allTextContents(), ['Search anywhere in keys', 'Search in values']);
+      await link(page, 'Search anywhere in keys').click();
+      await page.getByText('No key in bucket ordered contains "Oslo".').waitFor();
+      await link(page, 'Search in values').click();
+      await link(page, 'city Oslo').waitFor();
+    }
+    await search('Value contains', 'anna');
+    await page.getByText('No value in bucket ordered contains "anna".').waitFor();
+    t.same(await page.locator('.nothing-found a').allTextContents(), ['Search anywhere in keys']);
+  });
+
+  await t.test('arrow-down in the search box moves to the first result of the typed text', async (t) => {
+    const untilFocused = (text: string) => page.locator('.keys :focus', { hasText: text }).waitFor();
+    await open('#keys?tree=/&prefix=user');
+    await button(page, 'user/ 3 keys').waitFor();
+    await page.getByRole('searchbox').press('ArrowDown');
+    await untilFocused('user/');
+    await open('#keys');
+    await link(page, 'city Oslo').waitFor();
+    await page.getByRole('searchbox').fill('user/eu');
+    await page.keyboard.press('ArrowDown');
+    await untilFocused('user/eu.anna');
+    await page.keyboard.press('ArrowDown');
+    await page.keyboard.press('Enter');
+    await t.resolves(page.getByRole('heading', { name: 'user/eu.bob' }).waitFor());
+  });
+
   await t.test('a search and a folder continue where they stopped', async (t) => {
     await open('#keys?bucket=large&by=keys&text=w/');
     await page.getByText('100 found in the first 100 keys, up to row/1099').waitFor();
@@ -211,8 +242,11 @@ async function test(): Promise<void> {
     await link(page, 'age').click();
     await page.getByText('2 keys').waitFor();
     t.same(await page.locator('.keys .key').allTextContents(), ['user/eu.bob', 'user/eu.anna']);
+    t.same(await page.locator('.keys .indexed').allTextContents(), ['age: 17', 'age: 31']);
     await page.getByRole('searchbox').fill('>=18');
     await page.getByText('1 key').waitFor();
+    await page.getByRole('searchbox').fill('99');
+    await page.getByText('No key in bucket ordered matches.').waitFor();
     await open('#buckets?bucket=ordered');
     await button(page, 'Drop ...').click();
     await page.getByLabel('Type age').fill('age');

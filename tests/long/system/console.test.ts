@@ -39,7 +39,7 @@ async function startConsole(): Promise<{ readonly url: string; readonly stop: ()
 }
 
 async function test(): Promise<void> {
-  await kvctl('up', '--nodes', '4', '--shards', '4');
+  await kvctl('up', '--port', '0', '--nodes', '4', '--shards', '4');
   t.teardown(() => kvctl('down'));
   await kvctl('put', 'user/anna', '{"name":"Anna"}', 'user/<b>', '<img src=x onerror=alert(1)>', 'other', 'x');
   await kvctl('bucket', 'create', 'tags', '--mode', 'leaderless', '--merge', 'set');
@@ -78,6 +78,10 @@ async function test(): Promise<void> {
       })
       .waitFor();
     t.equal(await page.getByRole('row').count(), 5);
+    const titles = await page.getByRole('columnheader').allTextContents();
+    t.same(titles.slice(4, 6), ['Data shards led', 'Data shard replicas']);
+    await page.getByText('These counts exclude the system shard. kvctl status includes it.').waitFor();
+    await page.getByText(/^n1 leads \d data shards?$/).waitFor();
     await page.getByRole('slider').press('ArrowRight');
     const isHandedOver = page.getByText('takes over again when it is healthy');
     while (!(await isHandedOver.isVisible())) {

@@ -29,6 +29,8 @@ export type KeyRow = {
   readonly preview: string;
   /** The number of siblings, or 1 for a single value. */
   readonly values: number;
+  /** In the results of an index search: the index's name and the key's values in it, such as `age: 31`. */
+  readonly indexed?: string;
 };
 
 export type KeyPage = {

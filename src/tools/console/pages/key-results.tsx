@@ -6,6 +6,7 @@ import { ask } from './http-client.js';
 import { type KeyList, useKeyList } from './key-list.js';
 import { indexMark, type Place } from './key-place.js';
 import { Rows } from './key-rows.js';
+import { NothingFound } from './nothing-found.js';
 import { Failure, More } from './notices.js';
 import { counted, countText } from './quantities.js';
 
@@ -76,9 +77,7 @@ export function PrefixList({
         <Following {...list} />
       </p>
       <Rows rows={list.rows} place={place} />
-      {list.rows.length === 0 && hasResult(list) ? (
-        <p class="quiet">{place.text === '' ? 'The bucket is empty.' : 'No key has this prefix.'}</p>
-      ) : null}
+      {list.rows.length === 0 && hasResult(list) ? <NothingFound place={place} /> : null}
       <Failure text={list.failure} />
       <More pages={list} />
     </>
@@ -119,6 +118,7 @@ export function SubstringResults({ place, version }: ResultsProps) {
         {isLoading ? <span>Searching ...</span> : <Refresh onClick={reload} />}
       </p>
       <Rows rows={rows} place={place} />
+      {rows.length === 0 && next === null && hasResult(pages) ? <NothingFound place={place} /> : null}
       <Failure text={failure} />
       <More pages={{ ...pages, loadMore }} text="Search further" />
     </>
@@ -142,8 +142,8 @@ export function IndexResults({ place, version }: ResultsProps) {
       <Rows rows={rows} place={place} />
       {rows.length === 0 && hasResult(pages) ? (
         <p class="quiet">
-          No key matches. Enter a value, <code>{'>=18'}</code>, <code>18..30</code> or <code>an*</code>. A number that
-          is stored as a string needs quotes: <code>"8001"</code>.
+          No key in bucket {bucket} matches. Enter a value, <code>{'>=18'}</code>, <code>18..30</code> or{' '}
+          <code>an*</code>. A number that is stored as a string needs quotes: <code>"8001"</code>.
         </p>
       ) : null}
       <Failure text={pages.failure} />

@@ -16,6 +16,7 @@ function Row({ row, place }: { readonly row: ListedKey; readonly place: Place })
           </span>
         )}
         {row.values > 1 ? <span class="tag busy">{row.values} siblings</span> : null}
+        {row.indexed === undefined ? null : <span class="indexed">{row.indexed}</span>}
         <span key={`${row.revision} ${row.preview}`} class={row.isNews ? 'preview news' : 'preview'}>
           {row.preview}
         </span>
@@ -33,6 +34,15 @@ export function moveFocus(event: KeyboardEvent): void {
   if (next === undefined) return;
   event.preventDefault();
   next.focus();
+}
+
+/** Focuses the first key or folder as soon as there is one. The returned function ends the wait. */
+export function focusFirstRow(): () => void {
+  const focus = (): void => document.querySelector<HTMLElement>('.keys :is(li > a, .folder)')?.focus();
+  const observer = new MutationObserver(focus);
+  observer.observe(document.body, { childList: true, subtree: true });
+  focus();
+  return () => observer.disconnect();
 }
 
 export function Rows({ rows, place }: { readonly rows: readonly ListedKey[]; readonly place: Place }) {

@@ -6,6 +6,7 @@ import { ask } from './http-client.js';
 import { addressIn } from './key-place.js';
 import { Refresh, type ResultsProps } from './key-results.js';
 import { moveFocus } from './key-rows.js';
+import { NothingFound } from './nothing-found.js';
 import { Failure, More } from './notices.js';
 import { countText } from './quantities.js';
 import { bytesOfId } from './value-forms.js';
@@ -56,6 +57,8 @@ function Level({ folder, ...props }: ResultsProps & { readonly folder?: string }
   });
   useOnChange(version, pages.reload);
   const { rows, isLoading, failure } = pages;
+  const isEmpty = rows.length === 0 && failure === undefined;
+  if (isEmpty && !isLoading && folder === undefined) return <NothingFound place={place} />;
   return (
     <div class="level">
       <ul>
@@ -75,9 +78,7 @@ function Level({ folder, ...props }: ResultsProps & { readonly folder?: string }
           ),
         )}
       </ul>
-      {rows.length === 0 && failure === undefined ? (
-        <p class="quiet">{isLoading ? 'Loading ...' : 'No keys.'}</p>
-      ) : null}
+      {isEmpty ? <p class="quiet">{isLoading ? 'Loading ...' : 'No keys.'}</p> : null}
       <Failure text={failure} />
       <More pages={pages} />
     </div>

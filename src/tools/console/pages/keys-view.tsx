@@ -9,6 +9,7 @@ import { EditForm } from './edit-form.js';
 import { KeyDetail } from './key-detail.js';
 import { addressIn, indexMark, type Place, placeIn } from './key-place.js';
 import { IndexResults, PrefixList, SubstringResults } from './key-results.js';
+import { focusFirstRow } from './key-rows.js';
 import { KeyTree, Layouts } from './key-tree.js';
 import { canBegin, NewMergingKey } from './merging-value.js';
 import { SearchBox } from './search-box.js';
@@ -38,6 +39,7 @@ function Search({ place, indexes }: { readonly place: Place; readonly indexes: r
         placeholder={place.by.startsWith(indexMark) ? 'anna   >=18   18..30   an*' : 'Search  ( / )'}
         text={place.text}
         addressOf={(text) => addressIn({ ...place, text, key: '', isNew: false })}
+        focusResults={focusFirstRow}
       />
     </div>
   );
@@ -70,7 +72,8 @@ function Detail({ place, bucket, row, onWritten }: DetailProps) {
   if (place.key === '') {
     return (
       <p class="quiet hint">
-        Choose a key to see its value. <kbd>/</kbd> searches, <kbd>↑</kbd> <kbd>↓</kbd> move between keys.
+        Choose a key to see its value. <kbd>/</kbd> searches, <kbd>↑</kbd> <kbd>↓</kbd> move between keys,{' '}
+        <kbd>Enter</kbd> opens one.
       </p>
     );
   }

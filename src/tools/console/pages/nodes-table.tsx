@@ -19,8 +19,8 @@ const figure = (value: number | null, text: (value: number) => string = countTex
 const columns: readonly Column[] = [
   { title: 'Zone', isText: true, show: ({ zone }) => zone },
   { title: 'Operations/s', show: ({ operationsPerSecond }) => figure(operationsPerSecond) },
-  { title: 'Leaders', show: ({ leaders }) => figure(leaders) },
-  { title: 'Replicas', show: ({ replicas }) => figure(replicas) },
+  { title: 'Data shards led', show: ({ leaders }) => figure(leaders) },
+  { title: 'Data shard replicas', show: ({ replicas }) => figure(replicas) },
   {
     title: 'Memory',
     show: ({ memoryBytes, memoryParts }) => (
@@ -171,6 +171,9 @@ export function NodesTable({ nodes, manager, leaders, receivers, isStale }: Tabl
           ))}
         </tbody>
       </table>
+      <p class="quiet">
+        These counts exclude the system shard. <code>kvctl status</code> includes it.
+      </p>
       <p>Leaders are {leaders}.</p>
       <p>Receivers: {receivers}.</p>
     </section>

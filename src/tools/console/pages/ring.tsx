@@ -206,7 +206,7 @@ function Legend({ nodes }: Pick<ClusterSummary, 'nodes'>) {
         {nodes.map(({ id, leaders, state }, place) => (
           <li key={id}>
             <Swatch place={place} />
-            {id} {leaders === null ? '' : `leads ${leaders}`}
+            {id} {leaders === null ? '' : `leads ${counted(leaders, 'data shard')}`}
             {state === 'up' ? null : <span class="state bad">unavailable</span>}
           </li>
         ))}

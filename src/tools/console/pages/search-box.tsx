@@ -9,9 +9,11 @@ type Props = {
   readonly placeholder: string;
   readonly text: string;
   readonly addressOf: (text: string) => string;
+  /** Called after arrow-down, once the search for the typed text has started. Returns a function that cancels it. */
+  readonly focusResults?: () => () => void;
 };
 
-export function SearchBox({ label, placeholder, text, addressOf }: Props) {
+export function SearchBox({ label, placeholder, text, addressOf, focusResults }: Props) {
   const [typed, setTyped] = useState(text);
   const input = useRef<HTMLInputElement>(null);
   const sent = useRef<string | undefined>(undefined);
@@ -30,6 +32,8 @@ export function SearchBox({ label, placeholder, text, addressOf }: Props) {
     }, typingMs);
     return () => clearTimeout(timer);
   }, [typed, text, address]);
+  const [isLeaving, setIsLeaving] = useState(false);
+  useEffect(() => (isLeaving && typed === text ? focusResults?.() : undefined), [isLeaving, typed, text]);
   useEffect(() => {
     const focus = (event: KeyboardEvent): void => {
       const isTyping = event.target instanceof HTMLElement && event.target.matches('input, textarea, select');
@@ -48,6 +52,12 @@ export function SearchBox({ label, placeholder, text, addressOf }: Props) {
       placeholder={placeholder}
       value={typed}
       onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+      onKeyDown={(event) => {
+        const isDown = event.key === 'ArrowDown' && !event.isComposing;
+        if (isDown) event.preventDefault();
+        setIsLeaving(isDown);
+      }}
+      onBlur={() => setIsLeaving(false)}
       autocapitalize="off"
       spellcheck={false}
     />

@@ -3,6 +3,7 @@ import test from '#ava';
 import type { ScanOptions } from '../../../../src/client/core/index.js';
 import type { FoundPage, TreeEntry, TreePage } from '../../../../src/tools/console/messages/keys.js';
 import type { FakeClient } from '../../../support/fake-client.js';
+import { aBucket } from '../../../support/maps.js';
 import { idOf, served } from './served.js';
 
 const bucket = 'default';
@@ -130,4 +131,16 @@ test('an index is queried with the conditions of kvctl find, a page at a time', 
     });
   }
   await t.throwsAsync(get('find', { bucket, index: 'age', where: '>=' }), { code: 'BAD_REQUEST' });
+});
+
+test('the results of an index search have the indexed values, also from beyond the preview', async (t) => {
+  const paths = { age: '$.age', tags: '$.tags', region: 'key:2', bio: '$.bio' };
+  const indexes = Object.entries(paths).map(([name, on], id) => ({ id, name, on }));
+  const { client, get } = await served(t, [{ ...aBucket(), indexes }]);
+  fill(client, ['user/eu/anna'], Buffer.from(JSON.stringify({ bio: 'x'.repeat(1000), age: 31, tags: ['a', '7', 7] })));
+  const shown = async (index: string) => (await get<FoundPage>('find', { bucket, index })).rows[0]?.indexed;
+  t.is(await shown('age'), 'age: 31');
+  t.is(await shown('tags'), 'tags: "a", "7", 7');
+  t.is(await shown('region'), 'region: "eu"');
+  t.is(await shown('bio'), `bio: "${'x'.repeat(159)}`);
 });

@@ -64,6 +64,14 @@ async function test(): Promise<void> {
     t.equal(await page.getByText(/^(Edit|Delete \.\.\.|New key)$/).count(), 0);
   });
 
+  await t.test('a long entry of the recent changes wraps on a phone', async (t) => {
+    await page.setViewportSize({ width: 390, height: 800 });
+    await open('#');
+    await page.getByText('mirror={').waitFor();
+    t.equal(await page.evaluate('document.documentElement.scrollWidth'), 390);
+    await page.setViewportSize({ width: 1280, height: 900 });
+  });
+
   for (const bucket of ['default', 'ordered', 'merging', 'copy']) {
     await t.test(`the keys of bucket ${bucket} are found in the tree and by substring`, async (t) => {
       await open(`#keys?bucket=${bucket}`);

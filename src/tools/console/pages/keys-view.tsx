@@ -36,7 +36,7 @@ function Search({ place, indexes }: { readonly place: Place; readonly indexes: r
       </select>
       <SearchBox
         label="Search"
-        placeholder={place.by.startsWith(indexMark) ? 'anna   >=18   18..30   an*' : 'Search  ( / )'}
+        placeholder={place.by.startsWith(indexMark) ? 'anna  >=18  18..30  an*' : 'Search  ( / )'}
         text={place.text}
         addressOf={(text) => addressIn({ ...place, text, key: '', isNew: false })}
         focusResults={focusFirstRow}

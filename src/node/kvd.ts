@@ -63,7 +63,9 @@ async function run(): Promise<void> {
 
 export function runKvd(): void {
   process.on('unhandledRejection', (error) => {
-    process.stderr.write(`kvd: unexpected: ${error instanceof Error ? error.stack : String(error)}\n`);
+    process.stderr.write(
+      `kvd: unexpected: ${error instanceof Error ? error.stack : String(error)}\nStart the node again, and report this error as a bug.\n`,
+    );
     process.exit(exitCodes.error);
   });
 

@@ -9,7 +9,7 @@ import type { ClusterConfig } from '../protocol/config/index.js';
 import { openHttpEndpoint, type Pages } from '../protocol/metrics/index.js';
 import { initHash } from '../protocol/ring/index.js';
 import { connectWire, lanes } from '../protocol/transport/index.js';
-import { accessAdvice, chooseEngine, isEngineDamage, openEngine } from '../storage/engine/index.js';
+import { chooseEngine, isEngineDamage, openEngine } from '../storage/engine/index.js';
 import { nodeDisk, openWal } from '../storage/wal/index.js';
 import {
   type ClaimedDirectory,
@@ -38,6 +38,7 @@ import {
   scopedClock,
   segmentSpace,
   spaceOf,
+  startFailureText,
   withFullDiskHandling,
   withinDiskReserve,
   withSpaceToStart,
@@ -113,16 +114,14 @@ export async function servePages({ http }: DaemonFlags, pages: Pages, logger: Lo
   return endpoint;
 }
 
-/** Node.js reports a file of another owner without saying what to do. */
-function withAccessAdvice(error: unknown): string {
-  const { code, path } = (error ?? {}) as NodeJS.ErrnoException;
-  return code === 'EACCES' && path !== undefined ? `${messageOf(error)}. ${accessAdvice}` : messageOf(error);
-}
-
 /** Logs an error of starting or stopping, and returns kvd's exit code for it. */
 export function logFailure(error: unknown, logger: Logger, { aborted }: AbortSignal): number {
-  if (aborted) logger.error({ error: messageOf(error) }, 'did not stop cleanly');
-  else logger.error({ code: isRingraftError(error) ? error.code : undefined }, withAccessAdvice(error));
+  if (aborted)
+    logger.error(
+      { error: messageOf(error) },
+      'did not stop cleanly: the next start recovers from the log, as after a crash; check the disk if this recurs',
+    );
+  else logger.error({ code: isRingraftError(error) ? error.code : undefined }, startFailureText(error));
   return aborted ? exitCodes.error : exitCodeOf(error);
 }
 
@@ -217,7 +216,8 @@ async function openFiles(
   let state: OpenState | undefined;
   try {
     const { type, lack } = await chooseEngine(config.engine.type, [place.path, place.lock]);
-    if (lack !== undefined) logger.warn({ lack }, 'cannot load RocksDB: storing the state in LevelDB instead');
+    if (lack !== undefined)
+      logger.warn({ lack }, 'cannot load RocksDB: storing the state in LevelDB instead. No action is required');
     const parts = {
       clock,
       logger,
@@ -255,7 +255,7 @@ async function start(
   stopping.addEventListener('abort', stopWaiting, { once: true });
   void diskSpace.start();
   const renewState = (reason: string): void => {
-    logger.warn({ reason }, 'the state is damaged: restarting briefly to rebuild it');
+    logger.warn({ reason }, 'the state is damaged: restarting briefly to rebuild it; check the disk');
     if (noteDamage(place, reason, logger)) beginAnew();
   };
   let hasFailed = false;

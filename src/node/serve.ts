@@ -45,6 +45,7 @@ import {
   clusterIdIn,
   type DaemonFlags,
   firstDirectory,
+  fatalErrorText,
   type Member,
   type MemoryGuard,
   type MemoryPlan,
@@ -200,7 +201,7 @@ async function openStorage(
     else
       logger.error(
         { error: error instanceof Error ? (error.stack ?? error.message) : String(error) },
-        'stopping after a fatal error',
+        fatalErrorText(error),
       );
     onFailure(error);
   };
@@ -248,7 +249,9 @@ async function connectToNats({ config, connectBus, clock, logger, stopping }: Co
     // The components that use these subjects report a refusal themselves, with an explanation.
     if (error.fields.subject === streamNamesSubject) return;
     if (isAnnouncement(error.fields.subject, announcementRoot(config.subjectPrefix))) return;
-    logger.error({ lane, code: error.code }, error.message);
+    const advice =
+      'the node keeps running, and reconnects if it was disconnected. If this recurs, check the log of nats-server, and the login and permissions of the node';
+    logger.error({ lane, code: error.code, advice }, error.message);
   });
   return bus;
 }

@@ -224,14 +224,14 @@ export function cancelMove(map: ClusterMap, id: number, report: ShardReport | un
   if (shard.adding !== undefined) {
     throw new RingraftError(
       'CONFLICT',
-      `cannot cancel the move of shard ${id}: it is part of the change to replication factor ${shard.replicas.length}`,
+      `cannot cancel the move of shard ${id}: it is part of the change to replication factor ${shard.replicas.length}. Let the move finish`,
     );
   }
   const isEarly = report !== undefined && report.epoch === shard.epoch && report.missing.length > 0;
   if (!isEarly || report.phase === 'swapping' || report.phase === 'settled') {
     throw new RingraftError(
       'CONFLICT',
-      `cannot cancel the move of shard ${id} now: it is almost complete, or its leader has not reported its progress`,
+      `cannot cancel the move of shard ${id} now: it is almost complete, or its leader has not reported its progress. Retry shortly, or let the move finish`,
     );
   }
   const up = new Set(receivers(map).map((node) => node.id as string));
@@ -246,7 +246,7 @@ export function cancelMove(map: ClusterMap, id: number, report: ShardReport | un
   if (given.length === 0)
     throw new RingraftError(
       'CONFLICT',
-      `cannot cancel the move of shard ${id}: its source node is down or being drained`,
+      `cannot cancel the move of shard ${id}: its source node is down or being drained. Let the move finish`,
     );
   return {
     kind: 'moveCancelled',

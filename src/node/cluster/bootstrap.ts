@@ -162,7 +162,10 @@ class ClusterDiscovery {
     const { founding, nodeId, logger, directory, hasData = false } = this.parts;
     const map = this.knowsCluster ? this.map : this.choice.chosen;
     if (map !== undefined) {
-      logger.warn({ epoch: map.epoch }, `cluster ${founding.cluster} exists; ${nodeId} has no data and starts empty`);
+      logger.warn(
+        { epoch: map.epoch },
+        `cluster ${founding.cluster} exists; ${nodeId} has no data and starts empty: its replicas are rebuilt from the other nodes. If it should have data, check --data`,
+      );
       return { map, mayFound: false };
     }
     if (hasData) {

@@ -177,7 +177,11 @@ export class ManagerServer {
       const fields = { term, error: messageOf(error) };
       if (error.code === 'NOT_LEADER' || this.stopped || this.term !== term)
         logger.debug(fields, 'this node no longer leads the system shard, and does not become manager');
-      else logger.warn(fields, 'could not start the cluster manager: retrying');
+      else
+        logger.warn(
+          fields,
+          'could not start the cluster manager: retrying. Reads and writes do not need the manager; run `kvctl status` if this recurs',
+        );
       // The next `look` retries, unless the term has ended by then.
       if (this.term === term) this.term = 0;
     }
@@ -256,7 +260,10 @@ export class ManagerServer {
       return await this.execute(manager, received);
     } catch (error) {
       if (isRingraftError(error)) return errorAnswer(error);
-      this.parts.logger.warn({ error: messageOf(error) }, 'a request to the manager failed');
+      this.parts.logger.warn(
+        { error: messageOf(error) },
+        'a request to the manager failed, and its sender receives the error: if this recurs, check that the sender runs the same release',
+      );
       return errorAnswer(new RingraftError('BAD_REQUEST', messageOf(error)));
     }
   }

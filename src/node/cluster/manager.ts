@@ -152,7 +152,7 @@ export class Manager {
     if (error.code !== 'NOT_LEADER')
       this.parts.logger.warn(
         { error: messageOf(error) },
-        'the manager could not update the cluster map, and will retry',
+        'the manager could not update the cluster map, and will retry: run `kvctl status` if this recurs',
       );
   }
 

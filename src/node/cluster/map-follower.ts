@@ -57,7 +57,7 @@ export function decodeSavedMap(bytes: Buffer): ClusterMap {
     throw new RingraftError(
       'CORRUPT',
       'the cluster map in the data directory is damaged. Start the node with an empty directory if other nodes have its data',
-      { cause },
+      { cause, fields: { hasAdvice: true } },
     );
   }
 }
@@ -186,7 +186,10 @@ export class MapFollower {
 
   /** Whatever the cause, fetching the whole map resolves it. */
   private logDroppedChange(error: unknown): void {
-    this.parts.logger.warn({ error: messageOf(error) }, 'dropped an invalid cluster map change');
+    this.parts.logger.warn(
+      { error: messageOf(error) },
+      'dropped an invalid cluster map change: the node fetches the whole map instead; no action is needed',
+    );
   }
 
   /** Requests the map from any node, rate-limited. That node may have nothing newer either. */
@@ -210,7 +213,10 @@ export class MapFollower {
       this.adopt(whole, subject.endsWith('.manager'));
       this.applyEarly();
     } catch (error) {
-      this.parts.logger.warn({ error: messageOf(error) }, 'dropped an invalid cluster map');
+      this.parts.logger.warn(
+        { error: messageOf(error) },
+        'dropped an invalid cluster map: the node keeps its current map; if this recurs, check what else publishes on the subjects of the cluster',
+      );
     }
   }
 

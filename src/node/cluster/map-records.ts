@@ -115,6 +115,7 @@ export function mapOfRecords(records: ReadonlyMap<string, string>): ClusterMap |
     throw new RingraftError(
       'CORRUPT',
       `the system shard has format ${version}, but this kvd supports only ${formatVersion}: upgrade kvd`,
+      { fields: { hasAdvice: true } },
     );
   }
   const shards = all<MapShard>(records, shardPrefix);

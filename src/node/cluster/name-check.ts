@@ -116,7 +116,10 @@ export class NameCheck {
   private onRival(other: Partial<Claimant>, keepsName: boolean): void {
     if (keepsName) this.winner ??= other;
     else if (this.rivalHeardMs === undefined)
-      this.parts.logger.warn({}, `waiting for ${describeProcess(other, this.own)} to release the name of this node`);
+      this.parts.logger.warn(
+        {},
+        `waiting for ${describeProcess(other, this.own)} to release the name of this node: this process starts once that one has ended`,
+      );
     this.rivalHeardMs = this.elapsedMs;
   }
 

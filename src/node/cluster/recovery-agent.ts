@@ -81,11 +81,15 @@ export class RecoveryAgent {
 
   async answer(request: RecoveryRequest): Promise<RecoveryAnswer> {
     const { host, incarnation, nodeId } = this.parts;
-    if (this.isRestarting || this.entering !== undefined) throw new RingraftError('BUSY', `${nodeId} is restarting`);
+    if (this.isRestarting || this.entering !== undefined)
+      throw new RingraftError('BUSY', `${nodeId} is restarting. Run the command again shortly`);
     if (this.attempts.length === 0 && host.isReplacingState) {
       // Removals give way to moves, and the moves of a cluster that needs a recovery may never end.
       host.hurryRemovals();
-      throw new RingraftError('BUSY', `${nodeId} is installing, splitting or removing a replica`);
+      throw new RingraftError(
+        'BUSY',
+        `${nodeId} is installing, splitting or removing a replica, which ends by itself. Run the command again, with a longer --timeout if this recurs`,
+      );
     }
     switch (request.step) {
       case 'map':
@@ -120,7 +124,7 @@ export class RecoveryAgent {
     } catch (error) {
       this.parts.logger.warn(
         { error: String(error) },
-        'the replica of the system shard has no readable map: the recovery uses the saved map of this node',
+        'the replica of the system shard has no readable map: the recovery uses the saved map of this node; no action is needed',
       );
       return own;
     }
@@ -211,7 +215,10 @@ export class RecoveryAgent {
       // Wait for a save of the old map that is in flight, so that it cannot overwrite the new one.
       await host.saveMap();
       await enterOrRefuse(nodeId, this.map, map, saveMap);
-      logger.warn({ generation: generationOf(map) }, 'the cluster was recovered by force: restarting');
+      logger.warn(
+        { generation: generationOf(map) },
+        'the cluster was recovered by force: restarting with the recovered cluster map; no action is needed',
+      );
       // Restart only after the response has been sent.
       this.thaw = this.parts.clock.after(1, () => this.restart());
     };

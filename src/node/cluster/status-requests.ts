@@ -41,7 +41,10 @@ export class StatusRequests {
       const answer = JSON.parse(payload.toString()) as AdminAnswer;
       if ('status' in answer) this.onStatus(answer.status);
     } catch (error) {
-      this.parts.logger.warn({ error: messageOf(error) }, 'dropped an invalid status response');
+      this.parts.logger.warn(
+        { error: messageOf(error) },
+        'dropped an invalid status response: if this recurs, check what else publishes on the subjects of the cluster',
+      );
     }
   }
 }

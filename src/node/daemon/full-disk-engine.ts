@@ -86,7 +86,7 @@ export function withFullDiskHandling(engine: Engine, parts: FullDiskEngineParts)
     if (!canClose || waiting.hasStoppedWaiting) return;
     stopLooking();
     const reason = diskSpace.isFull ? 'the delete reserve has free space' : 'the disk has free space again';
-    logger.warn({}, `${reason}: restarting briefly to reopen the storage engine`);
+    logger.warn({}, `${reason}: restarting briefly to reopen the storage engine; no action is needed`);
     beginAnew();
   };
   const stopLooking = diskSpace.onLook(look);

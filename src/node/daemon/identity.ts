@@ -18,6 +18,7 @@ import {
 import { isClusterId } from '../../protocol/wire/index.js';
 
 const fileName = 'identity.json';
+const restoreAdvice = 'Restore the file, or start the node with an empty directory if other nodes have its data';
 const tryAgainMs = 1000;
 
 export type Identity = { readonly cluster: string; readonly nodeId: string };
@@ -95,12 +96,17 @@ export async function claimDataDirectory(
   const record = parse(path, text);
   const { formatVersion, nodeId, cluster, clusterId } = record;
   if (clusterId !== undefined && !isClusterId(clusterId))
-    throw new RingraftError('CORRUPT', `${path} has an invalid clusterId: it must be 16 hexadecimal digits`);
+    throw new RingraftError(
+      'CORRUPT',
+      `${path} has an invalid clusterId: it must be 16 hexadecimal digits. ${restoreAdvice}`,
+      { fields: { hasAdvice: true } },
+    );
   if (!Number.isSafeInteger(formatVersion) || formatVersion < firstFeatureLevel || formatVersion > newestFeatureLevel) {
-    const advice = formatVersion > newestFeatureLevel ? ': upgrade kvd' : '';
+    const advice = formatVersion > newestFeatureLevel ? ': upgrade kvd' : `: ${fileName} is damaged. ${restoreAdvice}`;
     throw new RingraftError(
       'CORRUPT',
       `${directory} has data format ${formatVersion}, but this kvd reads only ${firstFeatureLevel} to ${newestFeatureLevel}${advice}`,
+      { fields: { hasAdvice: true } },
     );
   }
   if (nodeId !== identity.nodeId || cluster !== identity.cluster) {
@@ -136,11 +142,10 @@ function parse(path: string, text: string): IdentityRecord {
   try {
     return JSON.parse(text) as IdentityRecord;
   } catch (cause) {
-    throw new RingraftError(
-      'CORRUPT',
-      `${path} is not valid JSON. Restore the file, or start the node with an empty directory if other nodes have its data`,
-      { cause },
-    );
+    throw new RingraftError('CORRUPT', `${path} is not valid JSON. ${restoreAdvice}`, {
+      cause,
+      fields: { hasAdvice: true },
+    });
   }
 }
 

@@ -1,6 +1,7 @@
 export { CpuContention } from './cpu-contention.js';
 export * from './disk-space.js';
 export * from './exit-codes.js';
+export * from './failure-advice.js';
 export * from './flags.js';
 export * from './full-disk-engine.js';
 export * from './identity.js';

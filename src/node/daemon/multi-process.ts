@@ -40,7 +40,12 @@ function forkChild(member: Member, { onWord, onEnd }: ChildEvents, logger: Logge
   const env = { ...process.env, [memberVariable]: JSON.stringify(member) };
   const child = fork(program, args, { env, serialization: 'advanced' });
   child.on('message', (word) => onWord(word as ChildMessage));
-  child.on('error', (error) => logger.error({ process: member.nodeId }, messageOf(error)));
+  child.on('error', (error) =>
+    logger.error(
+      { process: member.nodeId },
+      `${messageOf(error)}: could not start or reach this process. If this recurs, check the memory and process limits of the machine`,
+    ),
+  );
   // `close` also fires for a child that could not be started, and only after the child's last message.
   child.once('close', (code, signal) => onEnd(signal ?? code ?? exitCodes.error));
   const question: ParentMessage = { type: 'status' };

@@ -123,7 +123,10 @@ async function renew(parts: StateParts, old: Engine | undefined, damage: string)
   const { place, logger, engineAt, stopping } = parts;
   const obstacle = await obstacleTo(parts, old);
   if (obstacle !== undefined) return asItIs(parts, old, damage, obstacle);
-  logger.warn({ damage }, 'the state is damaged: rebuilding it from the readable data');
+  logger.warn(
+    { damage },
+    'the state is damaged: rebuilding it from the readable data. The node starts when that is done; check the disk',
+  );
   let leftOut: ReadonlyMap<ShardId, string> | undefined;
   try {
     leftOut = await build(parts, old);
@@ -142,7 +145,10 @@ async function renew(parts: StateParts, old: Engine | undefined, damage: string)
     replaced.length === 0
       ? 'the state was rebuilt with no data missing; the old files are kept'
       : 'the state was rebuilt: these shards are restored from the log or from other nodes; the old files are kept';
-  logger.warn({ damage, replaced, kept: place.damaged }, outcome);
+  logger.warn(
+    { damage, replaced, kept: place.damaged },
+    `${outcome}. Check the disk, and read "A damaged state" in docs/operations.md before you delete them`,
+  );
   const engine = engineAt(place.path);
   await engine.open();
   const lostState = (shardId: ShardId): string | undefined =>
@@ -207,6 +213,7 @@ function asItIs(
     throw new RingraftError(
       'CORRUPT',
       `${damage}. The state cannot be rebuilt: ${obstacle}. Nothing was changed; restore ${place.path} from a copy, or see docs/operations.md`,
+      { fields: { hasAdvice: true } },
     );
   }
   logger.error(

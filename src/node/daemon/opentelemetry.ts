@@ -39,7 +39,7 @@ function logWarnings(logger: Logger): void {
     const kind = message.replace(/\d+/g, '');
     if (logged.has(kind) || logged.size >= maxWarnings) return;
     logged.add(kind);
-    logger.warn({}, `OpenTelemetry: ${message}`);
+    logger.warn({ advice: 'only tracing is affected: check the OTEL_ variables' }, `OpenTelemetry: ${message}`);
   };
   // The SDK discards a malformed OTEL_RESOURCE_ATTRIBUTES with a mere debug message.
   const debug = (message: string): void => {
@@ -66,7 +66,10 @@ function exporterOf({ url, protocol, headers, agent }: ExportSettings, logger: L
           // The error of a name whose addresses all fail has only a code. That of a malformed header quotes it.
           const errorCode = (error as NodeJS.ErrnoException | undefined)?.code;
           const reason = errorCode === 'ERR_INVALID_HTTP_TOKEN' ? 'a header is malformed' : error?.message || errorCode;
-          logger.warn({ to: origin + pathname, error: reason }, 'could not export trace spans: they are dropped');
+          logger.warn(
+            { to: origin + pathname, error: reason },
+            'could not export trace spans: they are dropped. Requests are not affected; check the collector and its address',
+          );
         }
         hasFailed = isFailure;
         // The processor does nothing with a failure but log it.

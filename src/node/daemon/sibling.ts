@@ -133,7 +133,10 @@ export class Sibling {
     }
     const first = nodeIn(map, given.nodeId);
     if (first?.host === undefined)
-      throw new RingraftError('BUSY', `the cluster does not know the host of ${given.nodeId}`);
+      throw new RingraftError(
+        'BUSY',
+        `the cluster does not know the host of ${given.nodeId} yet; if this lasts, set it with \`kvctl node set\``,
+      );
     const namesake = nodeIn(map, nodeId);
     if (namesake === undefined || namesake.host === first.host) return first;
     throw new RingraftError(
@@ -159,7 +162,7 @@ export class Sibling {
         if (clusterIdOf(await mapFrom(manager)) !== (await clusterId()))
           throw new RingraftError(
             'BUSY',
-            "the cluster that responds does not have the cluster id of this machine's data directory",
+            "the cluster that responds does not have the cluster id of this machine's data directory; if this lasts, check that this node connects to the right NATS servers",
           );
         return await attempt(manager);
       } finally {

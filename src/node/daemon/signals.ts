@@ -19,7 +19,10 @@ export function stopOnSignals(logger: Logger, parent: ParentLink | undefined): A
   process.on('SIGINT', () => stop('SIGINT'));
   // The child exits as a killed single node would, so that its directory is free when the service restarts.
   parent?.whenGone(() => {
-    logger.error({}, 'stopping at once: the process that started this one has ended');
+    logger.error(
+      {},
+      'stopping at once: the process that started this one has ended. Start kvd again, unless its service manager does',
+    );
     process.exit(exitCodes.error);
   });
   return stopping.signal;

@@ -31,7 +31,11 @@ export async function retryWhileDiskIsFull<T>(
     } catch (error) {
       if (!isDiskFullError(error)) throw error;
       const why = messageOf(error);
-      if (why !== told) logger.error({ directory }, `waiting for free disk space: ${why}`);
+      if (why !== told)
+        logger.error(
+          { directory },
+          `waiting for free disk space: ${why}. Free space on this disk, and the node continues by itself`,
+        );
       told = why;
       await pause(clock, checkIntervalMs);
     }

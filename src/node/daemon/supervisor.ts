@@ -164,17 +164,27 @@ export class Supervisor {
     if (this.isStopping) {
       // A process that has just started has no signal handler yet, and nothing to clean up.
       const isClean = ending === exitCodes.stopped || ending === 'SIGTERM' || ending === 'SIGINT';
-      if (!isClean) logger.error(fields, 'a process did not stop cleanly');
+      if (!isClean)
+        logger.error(
+          fields,
+          'a process did not stop cleanly: it recovers from its log at the next start; see its own log lines for the cause',
+        );
       if (!isClean && this.exitCode === exitCodes.stopped) this.exitCode = exitCodes.error;
       this.endIfAlone();
     } else if (isRefusal(ending) && (!place.hasServed || areAllRefused)) {
-      logger.error(fields, 'a process cannot start: stopping the others');
+      logger.error(
+        fields,
+        'a process cannot start: stopping the others. Correct the error that it has logged, and start kvd again',
+      );
       this.exitCode = ending;
       this.stop();
     } else if (!place.hasLeft) {
       if (livedMs >= steadyMs) place.retries = 0;
       const pauseMs = restartBackoff.delayMs(place.retries++);
-      logger.warn({ ...fields, pauseMs }, 'a process has exited: restarting it');
+      logger.warn(
+        { ...fields, pauseMs },
+        'a process has exited: restarting it. If this recurs, see its own log lines for the cause',
+      );
       place.restart = clock.after(pauseMs, () => this.start(place));
     }
   }

@@ -138,7 +138,12 @@ export async function startTracing(parts: ExportParts & { readonly clock: Clock 
     new Promise((resolve) => {
       const timer = clock.after(maxFlushMs, resolve);
       void shutDown()
-        .catch((error: unknown) => logger.warn({ error: messageOf(error) }, 'could not export the last trace spans'))
+        .catch((error: unknown) =>
+          logger.warn(
+            { error: messageOf(error) },
+            'could not export the last trace spans: they are dropped; no action is needed',
+          ),
+        )
         .then(() => {
           timer.cancel();
           resolve();

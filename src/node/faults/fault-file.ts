@@ -72,12 +72,15 @@ export class FaultFile {
     } catch (error) {
       this.logger.warn(
         { file: this.path, error: messageOf(error) },
-        'faults are unchanged: the faults file is invalid',
+        'faults are unchanged: the faults file is invalid. Correct the file that --faults names',
       );
       return;
     }
     this.mustWrite = true;
-    this.logger.warn({ faults: this.inForce.all }, 'the injected faults of this node have changed');
+    this.logger.warn(
+      { faults: this.inForce.all },
+      'the injected faults of this node have changed, as the file of --faults requests; no action is needed',
+    );
   }
 
   private async tell(): Promise<void> {
@@ -97,7 +100,10 @@ export class FaultFile {
   private complain(message: string): void {
     if (message === this.lastComplaint) return;
     this.lastComplaint = message;
-    this.logger.warn({ file: this.path, error: message }, 'cannot read or acknowledge the faults file');
+    this.logger.warn(
+      { file: this.path, error: message },
+      'cannot read or acknowledge the faults file of --faults, which only tests use: the node keeps its current faults, and retries. Check that it can read the file and write to its directory',
+    );
   }
 }
 
@@ -109,7 +115,10 @@ export async function takeFaultsFrom(
   { clock, disk }: NodeSurroundings,
   logger: Logger,
 ): Promise<NodeSurroundings> {
-  logger.warn({ file: path }, 'fault injection from a file is enabled: for tests only');
+  logger.warn(
+    { file: path },
+    'fault injection from a file is enabled: for tests only. In production, start kvd without --faults',
+  );
   const file = new FaultFile(path, clock, logger);
   await file.start();
   return { clock: faultyClock(clock, file.inForce), disk: faultyDisk(disk, file.inForce, clock) };

@@ -159,7 +159,8 @@ export class Watches {
 
   private check(bucket: MapBucket): void {
     const { map } = this.parts;
-    if (this.isStopped) throw new RingraftError('BUSY', 'this node is stopping');
+    if (this.isStopped)
+      throw new RingraftError('BUSY', 'this node is stopping; retry, so that another node can serve the watch');
     // The caller may have found the bucket in an older cluster map, and no later map change would end this watch.
     if (map.isRemoved(bucket)) throw errorOfRemoved(map, bucket.id, bucket.name);
   }

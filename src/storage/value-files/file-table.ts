@@ -119,7 +119,7 @@ export class FileTable {
       .catch((error: unknown) =>
         this.logger.warn(
           { error: messageOf(error) },
-          'could not remove an unused value file; it stays until the next start',
+          'could not remove an unused value file; it stays until the next start. Check the disk if this recurs',
         ),
       )
       .finally(() => this.removals.delete(removal));

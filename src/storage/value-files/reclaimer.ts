@@ -185,7 +185,10 @@ export class Reclaimer {
         if (this.state === 'stopped') return;
         file.restsUntilMs = clock.nowMs() + (isDiskFullError(error) ? backoffWithoutSpaceMs : backoffAfterFailureMs);
         const fields = { file: nameOfFile(file.number), error: messageOf(error) };
-        logger.warn(fields, 'could not reclaim the space of a value file; will retry');
+        logger.warn(
+          fields,
+          'could not reclaim the space of a value file; will retry. If this recurs, check the disk and its free space',
+        );
       });
       // No survey covers the moved values yet.
       this.hasChanged = true;

@@ -11,6 +11,7 @@ import type { RecoveredGroup } from './types.js';
 
 const segmentName = /^wal-([0-9a-f]{16})\.log$/;
 const spareName = /^spare-[0-9a-f]{16}\.log$/;
+const damageAdvice = 'the affected replicas are rebuilt if other nodes have their data. Check the disk';
 const hexadecimal = (sequence: number): string => sequence.toString(16).padStart(16, '0');
 
 export const segmentPath = (directory: string, sequence: number): string =>
@@ -74,11 +75,11 @@ export async function recover(disk: Disk, directory: string): Promise<Recovered>
   for (const [at, { sequence, path, scan }] of used.entries()) {
     const previous = used[at - 1];
     if (previous !== undefined && previous.sequence + 1 !== sequence) {
-      notes.push(`log segments between ${previous.sequence} and ${sequence} are missing`);
+      notes.push(`log segments between ${previous.sequence} and ${sequence} are missing; ${damageAdvice}`);
       replay.damaged(`segments of the log between ${previous.sequence} and ${sequence} are missing`);
     }
     if (scan.followsGap) {
-      notes.push(`log batches before ${path} are missing`);
+      notes.push(`log batches before ${path} are missing; ${damageAdvice}`);
       replay.damaged(`batches of the log before segment ${sequence} are missing`);
     }
     for (const { records } of scan.batches) {
@@ -102,7 +103,7 @@ export async function recover(disk: Disk, directory: string): Promise<Recovered>
       await file.truncate(scan.validEnd);
       await file.close();
     } else if (scan.tail !== 'clean') {
-      notes.push(`${path} is unreadable from byte ${scan.validEnd}; the file is left unchanged`);
+      notes.push(`${path} is unreadable from byte ${scan.validEnd}; the file is left unchanged, and ${damageAdvice}`);
       replay.damaged(`log segment ${sequence} is unreadable from byte ${scan.validEnd}`);
     }
     const isDamaged = scan.tail !== 'clean' && !(scan.tail === 'torn' && isLast);

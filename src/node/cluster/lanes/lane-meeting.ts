@@ -78,7 +78,10 @@ export class LaneMeeting {
     this.moves = new Attempts(clock);
     this.spares = { raft: new Attempts(clock), client: new Attempts(clock) };
     this.watch = new ServerWatch(lanes.raft, (server) => {
-      logger.warn({ server }, 'a nats-server does not respond: switching to another');
+      logger.warn(
+        { server },
+        'a nats-server does not respond: switching to another. Check that server and the network to it',
+      );
       this.avoided = { server, untilMs: clock.nowMs() + avoidMs };
     });
     this.subject = meetingSubject(parts.map().cluster);

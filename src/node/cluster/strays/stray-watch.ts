@@ -76,7 +76,7 @@ export class StrayWatch {
     this.ticksWithWinner = winner === undefined ? 0 : this.ticksWithWinner + 1;
     if (this.ticksWithWinner * censusEveryMs > electionAllowanceMs(map())) {
       const message =
-        'another cluster of this name has a majority, and this one has none: this node restarts, and stops serving clients';
+        'another cluster of this name has a majority, and this one has none: this node restarts, and stops serving clients. It keeps its data, and logs the next steps after the restart';
       logger.warn({ clusterId: winner?.clusterId }, message);
       restart();
       return;

@@ -58,7 +58,10 @@ export class GossipReceiver {
     const message = decodeMessage(payload);
     if (message === undefined) {
       counters.messagesMalformed++;
-      this.warnOnce({ subject, malformed: counters.messagesMalformed }, 'dropped a malformed gossip message');
+      this.warnOnce(
+        { subject, malformed: counters.messagesMalformed },
+        'dropped a malformed gossip message: if this recurs, check what else publishes on the subjects of the cluster',
+      );
       return;
     }
     const { type, sender, news, heartbeats, mapEpoch } = message;

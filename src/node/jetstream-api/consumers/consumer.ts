@@ -222,7 +222,7 @@ export abstract class Consumer {
     if (this.hasEnded) return;
     this.parts.logger.warn(
       { bucket: this.bucket, error: why },
-      'a JetStream consumer has failed: a message is too large to deliver',
+      'a JetStream consumer has failed: a message is too large to deliver. Raise max_payload of NATS, or store a smaller value; then its client must create a new consumer',
     );
     this.sendRefusal(statusLineOf(`Message Size Exceeds MaxBytes: ${why}`));
     this.end('deleted');

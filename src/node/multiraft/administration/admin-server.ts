@@ -206,7 +206,7 @@ export class AdminServer {
       case 'recovery':
         return (
           this.parts.recovery()?.answer(request) ??
-          Promise.reject(new RingraftError('BUSY', 'the node is still starting'))
+          Promise.reject(new RingraftError('BUSY', 'the node is still starting; retry shortly'))
         );
       case 'hostReplica':
         this.parts.replicas.accept(request);
@@ -241,7 +241,7 @@ export class AdminServer {
     const { highestLevel: level = newestFeatureLevel } = options;
     if (wanted <= level && wanted > directoryLevel.current) {
       await this.mark(wanted).catch((cause: unknown) => {
-        const message = `cannot record feature level ${wanted} in the data directory: ${messageOf(cause)}`;
+        const message = `cannot record feature level ${wanted} in the data directory: ${messageOf(cause)}. The level cannot rise until this succeeds; check the disk`;
         throw new RingraftError('BUSY', message, { cause });
       });
     }
@@ -288,7 +288,7 @@ export class AdminServer {
     if (slow !== undefined && group.raft.isLeader) {
       throw new RingraftError(
         'BUSY',
-        `cannot transfer leadership to a node with a slow disk. ${slowDiskWords(to, slow)}`,
+        `cannot transfer leadership to a node with a slow disk. ${slowDiskWords(to, slow)}. Choose another node, or retry when the disk is fast again`,
       );
     }
     const started = group.raft.transferLeadership(target, this.parts.clock.nowMs());

@@ -16,7 +16,16 @@ import type { PendingOperation, ReadSteps } from '../groups/pending.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
-import { busyResult, elsewhereResult, okResult, readKeyOf, readNow, readResult, replacedResult } from './results.js';
+import {
+  busyResult,
+  damagedReadWords,
+  elsewhereResult,
+  okResult,
+  readKeyOf,
+  readNow,
+  readResult,
+  replacedResult,
+} from './results.js';
 
 export type ServableRead = {
   readonly pending: PendingOperation;
@@ -183,7 +192,7 @@ export class LeaderReads {
     const { answer, answers, groups } = this.parts;
     const { pending, group } = read;
     if (damage === undefined) this.answer(read, value, isInTurn);
-    else answer(read, answers.unreadable(pending.operation.requestId, group, damage.message), false);
+    else answer(read, answers.unreadable(pending.operation.requestId, group, damagedReadWords(damage)), false);
     // This response is produced outside a turn, so a turn is needed to send it.
     groups.schedule();
   }

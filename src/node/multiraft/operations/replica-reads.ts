@@ -35,7 +35,16 @@ import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import { mayHide } from '../transactions/lock-resolver.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
-import { busyResult, elsewhereResult, errorResult, readKeyOf, readNow, readResult, replacedResult } from './results.js';
+import {
+  busyResult,
+  damagedReadWords,
+  elsewhereResult,
+  errorResult,
+  readKeyOf,
+  readNow,
+  readResult,
+  replacedResult,
+} from './results.js';
 
 export type LocalReplicaReadsParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
@@ -135,7 +144,8 @@ export class LocalReplicaReads {
           { ...readResult(operation, value, level, appliedIndex), ...facts, shownIndex },
           isInTurn,
         );
-      } else answers.answer(pending, errorResult(requestId, group.hasStandIn ? 'BUSY' : 'CORRUPT', error.message));
+      } else
+        answers.answer(pending, errorResult(requestId, group.hasStandIn ? 'BUSY' : 'CORRUPT', damagedReadWords(error)));
       // This response is produced outside a turn, so a turn is needed to send it.
       this.parts.groups.schedule();
     });

@@ -118,6 +118,10 @@ export const locksHeldResult = (requestId: number): OperationResult => ({
   reason: RefusalReason.LocksHeld,
 });
 
+/** The message for a client whose read has met damaged data. */
+export const damagedReadWords = (error: Error): string =>
+  `${error.message}; retry later, and if this recurs, start the other nodes or repair this one`;
+
 export const replacedResult = (requestId: number): OperationResult =>
   errorResult(requestId, 'BUSY', 'the replica was replaced or found damaged during the read; retry');
 

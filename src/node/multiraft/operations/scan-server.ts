@@ -17,7 +17,6 @@ import {
   emptyBytes,
   isRingraftError,
   type Logger,
-  messageOf,
   RingraftError,
   type ShardId,
   userKeyOf,
@@ -52,6 +51,7 @@ import type { LocalMap } from '../map/local-map.js';
 import { IndexQueries, type ResolvedIndexQuery } from './index-queries.js';
 import { faultOfPrefix } from './ordered-checks.js';
 import type { ReadIndexes } from './read-indexes.js';
+import { damagedReadWords } from './results.js';
 import { ScanAdmission } from './scan-admission.js';
 import { ScanLayouts } from './scan-layouts.js';
 
@@ -270,7 +270,7 @@ export class ScanServer {
     const selected = { accept, share: share * (filter === undefined ? 1 : prefixShare) };
     const query = { ...this.pageOf(request, budget, atMs), ...range, ...selected };
     view.scan(query, (error, { pairs, more, resumeAfter }) => {
-      if (error !== undefined) answer(failure('CORRUPT', messageOf(error)));
+      if (error !== undefined) answer(failure('CORRUPT', damagedReadWords(error)));
       else answer({ ...emptyPage([]), pairs: [...pairs], more, resumeAfter });
     });
   }
@@ -297,7 +297,7 @@ export class ScanServer {
     }
     const maxBytes = this.parts.bus.maxPayloadBytes - pageOverheadBytes;
     leaderless.scan(request, bucket, { maxBytes, budget }, (error, page) =>
-      answer(error === undefined ? page : failure('CORRUPT', messageOf(error))),
+      answer(error === undefined ? page : failure('CORRUPT', damagedReadWords(error))),
     );
   }
 
@@ -345,7 +345,7 @@ export class ScanServer {
       // Checked after the read, because the read itself may have found the key index damaged.
       const isElsewhere = readFrom.some((group) => this.isForOthers(group)) || !isWhole();
       if (!isAsAsked() || isElsewhere) answer({ ...empty, notLed: request.shards });
-      else if (error !== undefined) answer(failure('CORRUPT', messageOf(error)));
+      else if (error !== undefined) answer(failure('CORRUPT', damagedReadWords(error)));
       else answer({ ...empty, pairs: [...pairs], more, resumeAfter });
     };
     if (!isWhole()) answer({ ...empty, notLed: request.shards });

@@ -92,7 +92,10 @@ export class ReplicaRepair {
     const { shardId, replicaId, reason } = replica;
     if (reason === undefined) logger.info({ shardId, newId }, 'requesting to join a shard as a new replica');
     else
-      logger.error({ shardId, replicaId, newId, reason }, 'a replica is unusable and will be rebuilt from its leader');
+      logger.error(
+        { shardId, replicaId, newId, reason },
+        'a replica is unusable and will be rebuilt from its leader. This is automatic; check the disk if it recurs',
+      );
     if (this.subscription !== undefined) this.askSoon();
   }
 

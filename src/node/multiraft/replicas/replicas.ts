@@ -320,7 +320,10 @@ export class Replicas {
   rebuild(shardId: ShardId, reason: string): void {
     const group = this.parts.groups.get(shardId);
     if (group === undefined && this.repair.isWaiting(shardId)) {
-      throw new RingraftError('BUSY', `the replica of shard ${shardId} is already being rebuilt`);
+      throw new RingraftError(
+        'BUSY',
+        `the replica of shard ${shardId} is already being rebuilt; wait until that has finished`,
+      );
     }
     if (group === undefined) throw new RingraftError('WRONG_SHARD', `this node has no replica of shard ${shardId}`);
     checkDispensable(group);
@@ -376,7 +379,7 @@ export class Replicas {
     if (shard === undefined || !isPlacedOn(shard, this.options.nodeId) || isInTheWay) {
       throw new RingraftError(
         'BUSY',
-        `this node cannot create a replica of shard ${shardId} yet: its cluster map does not assign the shard to it, or a removal or split is in progress`,
+        `this node cannot create a replica of shard ${shardId} yet: its cluster map does not assign the shard to it, or a removal or split is in progress; retry shortly`,
       );
     }
     const group = this.parts.groups.get(id);
@@ -470,7 +473,7 @@ export class Replicas {
     } catch (error) {
       logger.warn(
         { shardId, node, error: messageOf(error) },
-        'could not ask a node to create its replica of a shard: will retry',
+        'could not ask a node to create its replica of a shard: will retry. If this recurs, check that node with `kvctl status`',
       );
     }
   }

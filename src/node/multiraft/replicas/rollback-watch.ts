@@ -101,7 +101,7 @@ export class RollbackWatch implements RollbackPort {
     const fields = { from, known: incarnation, own: options.incarnation };
     logger.warn(
       fields,
-      'another node has seen a later start of this node than its disk records, so the disk may be an older copy: restarting with a higher incarnation number',
+      'another node has seen a later start of this node than its disk records, so the disk may be an older copy: restarting with a higher incarnation number. Keep the other nodes running until this one is ready',
     );
     notebook.noteIncarnation(incarnation).then(restart, (error: unknown) => groups.fail(error));
   }
@@ -145,7 +145,7 @@ export class RollbackWatch implements RollbackPort {
       case 'twoLeaders':
         logger.error(
           { shardId, detail },
-          'a member has voted twice, probably after starting from an older copy of its disk: forcing a new election',
+          'a member has voted twice, probably after starting from an older copy of its disk: forcing a new election. See docs/backup.md#an-older-copy-of-a-disk',
         );
         raft.leaveTerm();
         break;
@@ -170,7 +170,7 @@ export class RollbackWatch implements RollbackPort {
     const advice = `\`kvctl shard rebuild ${shardId} --node ${options.nodeId}\` discards them`;
     group.damage = `it has writes that the other replicas lost: ${detail}. ${advice}`;
     const message =
-      'the other replicas have lost committed writes, probably by starting from an older copy of a disk: this replica stops participating';
+      'the other replicas have lost committed writes, probably by starting from an older copy of a disk: this replica stops participating. It may have the only copy of those writes, so copy its data directory before you rebuild it';
     logger.error({ shardId, detail, advice }, message);
   }
 
@@ -186,7 +186,10 @@ export class RollbackWatch implements RollbackPort {
     if (ids.size > 0) {
       this.counters.rollbacksFound++;
       const shards = replaced.map(({ shardId }) => shardId);
-      logger.error({ proof, shards }, `${olderDisk}: its replicas are rebuilt from the other nodes`);
+      logger.error(
+        { proof, shards },
+        `${olderDisk}: its replicas are rebuilt from the other nodes. Keep those running until this node is ready`,
+      );
       onRollback();
     }
     for (const group of kept) {

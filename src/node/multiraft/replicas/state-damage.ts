@@ -121,7 +121,10 @@ export class StateDamage {
     if (store.damage.reasonOf(shardId) !== undefined || !this.isStillSo(shardId, index)) return;
     if (group.damage === undefined) {
       const reason = `after entry ${index} its data differed from that of the majority of the replicas`;
-      logger.error({ shardId, index }, 'a replica has diverged from the majority: other replicas will take over');
+      logger.error(
+        { shardId, index },
+        'a replica has diverged from the majority: other replicas will take over, and it is rebuilt automatically. Check the disk and memory of this machine',
+      );
       this.mark(group, reason);
     }
     group.outvoted = { index, mayGoUntilMs: mayGo ? nowMs + mayGoForMs : 0 };
@@ -239,7 +242,10 @@ export class StateDamage {
     const isSound = (group: Group): boolean => !damaged.includes(group) && this.hasOthers(group);
     if (!isReady || !held.every((group) => !isSound(group) || this.canSpare(group, nowMs))) return;
     this.isRenewing = true;
-    logger.warn({ reason }, 'every shard keeps its quorum without this node: rebuilding its damaged state');
+    logger.warn(
+      { reason },
+      'every shard keeps its quorum without this node: rebuilding its damaged state; no action is needed',
+    );
     renewState(reason);
   }
 

@@ -56,7 +56,7 @@ export function decodePosition(shardId: ShardId, bytes: Buffer): PositionRecord 
   if (version < positionWithoutSessionTime || version > positionWithLevelByte) {
     throw new RingraftError(
       'CORRUPT',
-      `shard ${shardId}: its position record has the unknown format ${version}, so it is damaged or was written by a newer kvd`,
+      `shard ${shardId}: its position record has the unknown format ${version}. If a newer kvd has run on this data directory, start that version; otherwise the record is damaged`,
     );
   }
   const start = version === positionWithLevelByte ? 2 : 1;

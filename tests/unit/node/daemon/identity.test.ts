@@ -37,7 +37,7 @@ test('formats that this version does not read, and other nodes, are refused by n
     );
     t.is(
       await refusal(other({ formatVersion: 0 })),
-      `CORRUPT it has data format 0, but this kvd reads only 1 to ${newer - 1}`,
+      `CORRUPT it has data format 0, but this kvd reads only 1 to ${newer - 1}: identity.json is damaged. Restore the file, or start the node with an empty directory if other nodes have its data`,
     );
     t.regex(await refusal(other({ nodeId: 'n2' })), /^LOCKED it belongs to node n2 of cluster demo/);
     t.regex(await refusal('{'), /^CORRUPT .* not valid JSON/);

@@ -1,0 +1,35 @@
+/** The log line of an error that ends the node says what the operator should do, and says it once. */
+import test from '#ava';
+import { RingraftError } from '../../../../src/base/index.js';
+import { decodeSavedMap } from '../../../../src/node/cluster/index.js';
+import { fatalErrorText, startFailureText } from '../../../../src/node/daemon/failure-advice.js';
+
+const damageAdvice =
+  'Check the disk, and start the node again. If this recurs on this node only, and other nodes have its data, move its data directory away and start it empty';
+const noSpace = Object.assign(new Error('ENOSPC: no space left on device, write'), { code: 'ENOSPC' });
+
+test('the error of a decoder gets the advice for damage', (t) => {
+  const error = new RingraftError('CORRUPT', 'a Raft configuration is truncated');
+  t.is(startFailureText(error), `a Raft configuration is truncated. ${damageAdvice}`);
+  t.is(fatalErrorText(error), `stopping after a fatal error. ${damageAdvice}`);
+});
+
+test('a write that fails on a full disk is not treated as damage', (t) => {
+  const error = new RingraftError('CORRUPT', 'the write-ahead log failed', { cause: noSpace });
+  t.is(fatalErrorText(error), 'stopping after a fatal error. Free disk space, and start the node again');
+});
+
+test('an error with its own advice gets no other', (t) => {
+  const error = t.throws(() => decodeSavedMap(Buffer.from('x')));
+  t.is(
+    startFailureText(error),
+    'the cluster map in the data directory is damaged. Start the node with an empty directory if other nodes have its data',
+  );
+});
+
+test('an unexpected error is called a bug', (t) => {
+  t.is(
+    fatalErrorText(new TypeError('x')),
+    'stopping after a fatal error. Start the node again, and report this error as a bug',
+  );
+});

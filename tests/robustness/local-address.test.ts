@@ -3,50 +3,19 @@
  * is secured. Method: real processes. A free port stands in for 4222.
  */
 import { once } from 'node:events';
-import { readFileSync, realpathSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { connect, nkeyAuthenticator } from 'nats';
 import t from '#tap';
 import {
   findNatsServer,
-  killLocalCluster,
   type LocalProcesses,
-  portOfUrl,
-  readState,
   startLocalCluster,
   systemPorts,
   systemProcesses,
 } from '../../src/tools/local-cluster/index.js';
-import { kvctlPath, runProgram } from '../support/cluster.js';
-import { freePort } from '../support/nats-server.js';
-import { inDirectory } from '../support/temporary-directory.js';
-
-type Project = {
-  readonly cwd: string;
-  readonly defaultPort: number;
-  /** Throws if the command fails. */
-  kvctl(...args: readonly string[]): Promise<{ readonly out: string; readonly err: string }>;
-  /** The client and leafnode ports of each nats-server. */
-  ports(): readonly (readonly number[])[];
-};
-
-const inProject = (work: (project: Project) => Promise<void>): Promise<void> =>
-  inDirectory('address', async (directory) => {
-    const cwd = realpathSync(directory);
-    const state = join(cwd, '.ringraft');
-    const defaultPort = await freePort();
-    const env = { NATS_URL: '', KVCTL_TIMEOUT: '60s', RINGRAFT_DEFAULT_PORT: String(defaultPort) };
-    const kvctl: Project['kvctl'] = async (...args) => {
-      const { code, stdout, stderr } = await runProgram(kvctlPath, args, { cwd, env });
-      if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: exit code ${code}\n${stderr}`);
-      return { out: stdout.toString().trim(), err: stderr };
-    };
-    const ports = () => readState(state)?.brokers.map(({ url, leafUrl = '' }) => [url, leafUrl].map(portOfUrl)) ?? [];
-    await work({ cwd, defaultPort, kvctl, ports }).finally(() => killLocalCluster(state));
-  });
-
-const small = ['--nodes', '1', '--shards', '1'];
+import { inProject, small } from '../support/local-project.js';
 
 t.test('the ports are kept while they are free, and a taken port is reported but not contacted', (t) =>
   inProject(async ({ kvctl, ports, defaultPort }) => {

@@ -47,10 +47,20 @@ export const withoutTls = unreachable(
 );
 export const otherServer = unreachable('a different NATS server than expected responds at PLACES');
 
-export const untrusted = (cause: unknown): Refusal => ({
-  ...unreachable(`cannot trust NATS at PLACES: ${messageOf(cause)}`, cause),
-  isPersistent: true,
-});
+/** OpenSSL reports these when no known CA has signed the certificate. */
+const unknownCaCodes: readonly unknown[] = [
+  'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+  'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
+  'SELF_SIGNED_CERT_IN_CHAIN',
+  'DEPTH_ZERO_SELF_SIGNED_CERT',
+];
+
+export function untrusted(cause: unknown): Refusal {
+  const advice = unknownCaCodes.includes((cause as NodeJS.ErrnoException | undefined)?.code)
+    ? '; set tls.caFile to the certificate of its CA, or use a config file that does, such as one from `kvctl init --secure`'
+    : '';
+  return { ...unreachable(`cannot trust NATS at PLACES: ${messageOf(cause)}${advice}`, cause), isPersistent: true };
+}
 
 export const malformedLogin = (cause: unknown): Refusal => ({
   code: 'DENIED',

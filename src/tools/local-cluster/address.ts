@@ -1,6 +1,7 @@
 /** The address of a local cluster. It is saved at every start, so that the next start can use the same ports. */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { effectiveConfigOf } from './paths.js';
 import { type LocalState, serversOf } from './state.js';
 
 export type SavedAddress = {
@@ -26,10 +27,17 @@ export const portsOf = ({ servers, leafServers }: SavedAddress): PreferredPorts 
   leaf: loopbackPorts(leafServers),
 });
 
+/** Release 0.3 saves no address, but the effective configuration has that of its last start. */
+function lastAddress(stateDirectory: string): SavedAddress {
+  if (existsSync(pathOf(stateDirectory))) return JSON.parse(readFileSync(pathOf(stateDirectory), 'utf8'));
+  const { nats, jetstreamLeafServers = [] } = JSON.parse(readFileSync(effectiveConfigOf(stateDirectory), 'utf8'));
+  return { servers: nats.servers, leafServers: jetstreamLeafServers };
+}
+
 /** Returns undefined if no address was saved, or if the file is damaged. */
 export function readAddress(stateDirectory: string): SavedAddress | undefined {
   try {
-    const address = JSON.parse(readFileSync(pathOf(stateDirectory), 'utf8')) as SavedAddress;
+    const address = lastAddress(stateDirectory);
     return portsOf(address).client.length === 0 ? undefined : address;
   } catch {
     return undefined;

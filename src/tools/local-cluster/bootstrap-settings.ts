@@ -11,6 +11,7 @@ import { dirname, join } from 'node:path';
 import { engineOfFiles, RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
 import { type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
+import { commandLineFor } from './advice.js';
 import { memberIds } from './nodes.js';
 import { dataPathOf, effectiveConfigOf } from './paths.js';
 
@@ -20,6 +21,7 @@ type Settings = Readonly<Record<string, unknown>>;
 type Origin = { readonly source: string; readonly said: Readonly<Record<string, string>> };
 
 export type BootstrappedCluster = {
+  readonly stateDirectory: string;
   readonly config: ClusterConfig;
   /** The original configuration file if it still exists, otherwise the effective one. */
   readonly source: string;
@@ -68,6 +70,7 @@ export function readBootstrappedCluster(directory: string, usual: string): Boots
   const { nkeySeedFile } = config.nats;
   const members = memberIds(directory, path);
   return {
+    stateDirectory: directory,
     config,
     source: [origin?.source ?? usual].find(existsSync) ?? path,
     secureDirectory: nkeySeedFile === undefined ? undefined : dirname(nkeySeedFile),
@@ -110,7 +113,8 @@ const idsOf = (nodes: ClusterConfig['nodes']): string =>
 const hasMembers = ({ config, members }: BootstrappedCluster, { nodes }: ClusterConfig): boolean =>
   idsOf(nodes) === [...members].sort().join() && idsOf(nodes) !== idsOf(config.nodes);
 
-const anew = 'To delete all data and start a new cluster, use `kvctl up --fresh`';
+const anew = ({ stateDirectory }: BootstrappedCluster): string =>
+  `To delete all data and start a new cluster, use \`${commandLineFor(stateDirectory, 'up --fresh')}\``;
 
 /**
  * Throws CONFLICT if a configuration file contradicts the bootstrap settings. `isItsOwn` means that the cluster was
@@ -130,21 +134,25 @@ export function checkFile(founded: BootstrappedCluster, path: string, isItsOwn: 
   const nodes = wrong.includes('nodes') ? ', and change nodes with `kvctl node add` or `kvctl node decommission`' : '';
   throw new RingraftError(
     'CONFLICT',
-    `${path} conflicts with the existing local cluster: ${told.join('; ')}. Correct the file${nodes}. ${anew}`,
+    `${path} conflicts with the existing local cluster: ${told.join('; ')}. Correct the file${nodes}. ${anew(founded)}`,
   );
 }
 
 export type Counts = { readonly shards?: number | undefined; readonly nodes?: number | undefined };
 
 /** Throws CONFLICT if `--shards` or `--nodes` contradicts the existing cluster. */
-export function checkCounts({ config, members }: BootstrappedCluster, { shards, nodes }: Counts): void {
+export function checkCounts(founded: BootstrappedCluster, { shards, nodes }: Counts): void {
+  const { config, members } = founded;
   if (shards !== undefined && shards !== config.shards) {
     const what = `the local cluster was created with ${counted(config.shards, 'shard')}. To add shards, use \`kvctl cluster grow-shards\``;
-    throw new RingraftError('CONFLICT', `--shards ${shards}: ${what}. ${anew}`);
+    throw new RingraftError('CONFLICT', `--shards ${shards}: ${what}. ${anew(founded)}`);
   }
   if (nodes === undefined || nodes === config.nodes.length || nodes === members.length) return;
   const what = `the local cluster has ${counted(members.length, 'node')}: ${members.join(', ')}`;
-  throw new RingraftError('CONFLICT', `--nodes ${nodes}: ${what}. To add a node, use \`kvctl node add\`. ${anew}`);
+  throw new RingraftError(
+    'CONFLICT',
+    `--nodes ${nodes}: ${what}. To add a node, use \`kvctl node add\`. ${anew(founded)}`,
+  );
 }
 
 /** Returns the settings that were fixed when the cluster was bootstrapped. They override those in `given`. */

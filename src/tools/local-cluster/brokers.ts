@@ -1,6 +1,8 @@
 /** Starts the nats-servers of a local cluster, and waits until they accept connections. */
-import { readFileSync, statSync } from 'node:fs';
+import { mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { pause, RingraftError } from '../../base/index.js';
+import type { BrokerPlan } from './broker-cluster.js';
 import { logPathOf, logTail } from './paths.js';
 import { accepts } from './ports.js';
 import { type LocalPorts, type LocalProcesses, startCommand } from './processes.js';
@@ -25,25 +27,31 @@ export function startBroker(
   });
 }
 
-export const logSizeOf = (stateDirectory: string, name: string): number =>
-  statSync(logPathOf(stateDirectory, name), { throwIfNoEntry: false })?.size ?? 0;
+const portsDirectoryOf = (stateDirectory: string, name: string): string =>
+  join(stateDirectory, 'brokers', `${name}.ports`);
+
+/** Makes the broker write a file into an empty directory of its own as soon as it listens. */
+export function withPortsFile(stateDirectory: string, broker: BrokerPlan): BrokerPlan {
+  const directory = portsDirectoryOf(stateDirectory, broker.name);
+  rmSync(directory, { recursive: true, force: true });
+  mkdirSync(directory, { recursive: true });
+  return { ...broker, command: [...broker.command, '--ports_file_dir', directory] };
+}
 
 /**
- * Waits until a broker's log, from `logOffset` on, says that it listens. Returns false if the broker has exited. A test
- * connection would not prove this, because another server may have taken the port since it was found free.
+ * Waits for the file of `withPortsFile`. Returns false if the broker has exited. A test connection would not prove that
+ * it listens, because another server may have taken the port since it was found free.
  */
 export async function untilOwnsPort(
   stateDirectory: string,
   broker: LocalBroker,
-  logOffset: number,
   { processes, clock }: LocalPorts,
 ): Promise<boolean> {
-  const path = logPathOf(stateDirectory, broker.name);
+  const directory = portsDirectoryOf(stateDirectory, broker.name);
   const deadlineMs = clock.nowMs() + acceptTimeoutMs;
-  // A server that logs elsewhere still runs at the deadline, which it would not without its port.
+  // A server that is too slow to write the file, but still runs at the deadline, has its port too.
   while (processes.isRunning(broker)) {
-    if (clock.nowMs() > deadlineMs || readFileSync(path).includes('Listening for client connections', logOffset))
-      return true;
+    if (clock.nowMs() > deadlineMs || readdirSync(directory).length > 0) return true;
     await pause(clock, acceptPollMs);
   }
   return false;

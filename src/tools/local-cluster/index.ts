@@ -1,10 +1,12 @@
 export { localConfig } from './access.js';
 export { type PreferredPorts, portOfUrl, portsOf, readAddress, type SavedAddress, saveAddress } from './address.js';
+export { commandLineFor } from './advice.js';
 export { type BootstrappedCluster, checkCounts, checkFile, readBootstrappedCluster } from './bootstrap-settings.js';
 export { localFaultTarget } from './fault-target.js';
 export { readMembership, recordAdded, recordRemoved } from './membership.js';
 export { findNatsServer, installNatsServer } from './nats-server.js';
 export { forgetNode, isClusterRunning, memberIds, startMissingNodes, startNode } from './nodes.js';
+export { localClusterAt } from './other-clusters.js';
 export { effectiveConfigOf, logTail, prepareStateDirectory } from './paths.js';
 export { freePorts } from './ports.js';
 export { isRunning, type LocalProcess, statOf } from './process-facts.js';

@@ -2,9 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { payloadSetting, RingraftError, readTextFile } from '../../base/index.js';
+import { shellWord } from '../../base/text/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import { fileNames, leafBlockAt } from '../security/index.js';
 import type { PreferredPorts } from './address.js';
+import { commandLineFor } from './advice.js';
 import { type BrokerPlan, leafPortAt } from './broker-cluster.js';
 import { choosePorts, isFree } from './ports.js';
 
@@ -61,7 +63,9 @@ export async function planSingleBroker(
     secureDirectory === undefined ? await openLayout(options) : await securedLayout(options, secureDirectory, given);
   const isRequired = options.port !== 0 || secureDirectory !== undefined;
   if (isRequired && !(await isFree(port))) {
-    const advice = 'Stop the program that uses it, or choose another port with --port';
+    const secure = secureDirectory === undefined ? '' : ` --secure ${shellWord(secureDirectory)}`;
+    const up = commandLineFor(stateDirectory, `up${secure} --port PORT`);
+    const advice = `Stop the program that uses it, or choose another port with \`${up}\``;
     throw new RingraftError('CONFLICT', `cannot listen on port ${port}, which is in use or reserved. ${advice}`);
   }
   const configPath = join(stateDirectory, 'broker.conf');

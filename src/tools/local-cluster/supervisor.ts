@@ -13,7 +13,7 @@ import { type ClusterConfig, loadConfig, servesJetStream } from '../../protocol/
 import type { PreferredPorts } from './address.js';
 import { forgetOrigin, foundedSettings, recordOrigin } from './bootstrap-settings.js';
 import { type BrokerPlan, planBrokerCluster } from './broker-cluster.js';
-import { logSizeOf, startBroker, untilAccepts, untilOwnsPort } from './brokers.js';
+import { startBroker, untilAccepts, untilOwnsPort, withPortsFile } from './brokers.js';
 import { forgetMembership } from './membership.js';
 import { findNatsServer } from './nats-server.js';
 import { isClusterRunning, memberIds, startNode } from './nodes.js';
@@ -164,10 +164,10 @@ export async function startLocalCluster(
     changeState(stateDirectory, (now) => ({ ...now, topology }));
     await untilShaped(stateDirectory, topology, ports);
   }
-  const logOffsets = plan.brokers.map(({ name }) => logSizeOf(stateDirectory, name));
-  for (const broker of plan.brokers) state = startBroker(stateDirectory, broker, processes);
-  for (const [at, broker] of preferred === undefined ? [] : state.brokers.entries()) {
-    if (await untilOwnsPort(stateDirectory, broker, logOffsets[at] ?? 0, ports)) continue;
+  for (const broker of plan.brokers)
+    state = startBroker(stateDirectory, withPortsFile(stateDirectory, broker), processes);
+  for (const broker of preferred === undefined ? [] : state.brokers) {
+    if (await untilOwnsPort(stateDirectory, broker, ports)) continue;
     // Another program has probably taken a preferred port. No node has been started, so none has connected to it.
     return startLocalCluster({ ...options, preferred: undefined }, env, ports);
   }

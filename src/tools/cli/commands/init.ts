@@ -30,7 +30,7 @@ import { defaultPort, firstConfig, knownConfig, leafPortOf, parseHost, portOf } 
 import { plainJetStreamNote, securedJetStreamNote } from '../parts/jetstream-access.js';
 import { reportRefreshed } from '../parts/refreshed-rights.js';
 import { type ReloadInstructions, reloadInstructions } from '../parts/reload-instructions.js';
-import { localToSecure } from '../parts/securing-local.js';
+import { localToSecure, securedStartLine } from '../parts/securing-local.js';
 import { noteTransactionLimits } from '../parts/transaction-limits.js';
 
 const changes = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
@@ -238,7 +238,7 @@ async function secure(context: Context, args: Arguments, directory: string): Pro
   if (change === undefined) {
     const secured = await create(context, args, directory);
     const nodes = loadConfig(join(directory, fileNames.nodes)).nodes.map(({ id }) => id);
-    const hint = `next, start a local cluster with \`kvctl up --secure ${shellWord(directory)}\`, or start each program yourself:`;
+    const hint = `next, start a local cluster with \`${securedStartLine(context, directory)}\`, or start each program yourself:`;
     const notes = secured.needsRestart
       ? ['first stop any nats-server and nodes that use the old files: a running server still accepts the old keys']
       : [];
@@ -254,7 +254,7 @@ async function secure(context: Context, args: Arguments, directory: string): Pro
         `note: the configuration has no bucket ${bucket}. If the cluster lacks it too, run \`kvctl bucket create ${bucket}\`\n`,
       );
   }
-  await report(context, secured, reloadInstructions(secured));
+  await report(context, secured, reloadInstructions(context, secured));
 }
 
 export const init: Command = {

@@ -14,6 +14,7 @@ import {
   type Connect,
   checkCounts,
   checkFile,
+  commandLineFor,
   defaultConfigName,
   findNatsServer,
   installNatsServer,
@@ -109,16 +110,34 @@ function wantedBy(context: Context, args: Arguments): Omit<Wanted, 'usualConfig'
 const netnsIsOpen = (): RingraftError =>
   new RingraftError('BAD_REQUEST', '--backend netns cannot run a secured cluster. Use --backend proxy');
 
+/** Returns the directory with the keys of the last cluster. Damaged files must not prevent a new cluster. */
+function lastSecureDirectory({ stateDirectory, configPath }: Context): string | undefined {
+  try {
+    return readBootstrappedCluster(stateDirectory, configPath)?.secureDirectory;
+  } catch {
+    return undefined;
+  }
+}
+
+/** A login of a secured local cluster in `--config` selects that cluster. It does not describe a new one. */
+function withoutLogin(given: Context, args: Arguments): Context {
+  const { config, stateDir } = given.args;
+  if (config === undefined || stateDir !== undefined || flag(args, 'fresh') || existsSync(given.ownStateDirectory))
+    return given;
+  const plain = given.withoutConfig();
+  return lastSecureDirectory(plain) === dirname(given.configPath) ? plain : given;
+}
+
 /**
  * In a subdirectory, only a plain `kvctl up` starts the cluster of a parent. Options that describe a cluster create one
  * in the working directory, so that `--fresh` never deletes the data of another.
  */
-function contextFor(given: Context, wanted: Omit<Wanted, 'usualConfig'>, args: Arguments): Context {
+function contextFor(given: Context, wanted: Omit<Wanted, 'usualConfig'>): Context {
   const { stateDirectory, ownStateDirectory, io } = given;
   if (stateDirectory === ownStateDirectory) return given;
   const { port, nodes, shards, config, secureDirectory, topology, fresh } = wanted;
   const options = [port, nodes, shards, config, secureDirectory, topology, given.args.cluster];
-  if (!fresh && !flag(args, 'foreground') && options.every((option) => option === undefined)) {
+  if (!fresh && options.every((option) => option === undefined)) {
     io.err.write(`using the local cluster in ${stateDirectory}. For a separate one here, run \`kvctl init\` first\n`);
     return given;
   }
@@ -253,16 +272,17 @@ async function leaveOrStop(context: Context, isFounded: boolean): Promise<void> 
 }
 
 /** Returns a warning if the cluster will be less protected than the user may expect. */
-function securityWarning(options: StartOptions, founded: BootstrappedCluster | undefined): string | undefined {
-  const { secureDirectory, configPath, backend } = options;
+function securityWarning(options: StartOptions, lastKeys: string | undefined): string | undefined {
+  const { secureDirectory, stateDirectory, configPath, backend, fresh } = options;
   if (secureDirectory !== undefined) {
     return backend && 'the routes between the nats-servers need no login, so use --topology clustered only for tests';
   }
-  const keys = isSecuredDirectory(dirname(configPath)) ? dirname(configPath) : founded?.secureDirectory;
-  return (
-    keys &&
-    `with --config, the cluster is not secured. To secure it, run \`kvctl down\` and \`kvctl up --secure ${shellWord(keys)}\``
-  );
+  const keys = isSecuredDirectory(dirname(configPath)) ? dirname(configPath) : lastKeys;
+  if (keys === undefined) return undefined;
+  const restart = (up: string): string => commandLineFor(stateDirectory, 'down', `${up} --secure ${shellWord(keys)}`);
+  return fresh && lastKeys !== undefined
+    ? `the new cluster is NOT secured, unlike the previous one. To keep security, run \`${restart('up --fresh')}\``
+    : `with --config, the cluster is not secured. To secure it, run \`${restart('up')}\``;
 }
 
 /** Starts the processes at the cluster's last address if that is free, and saves the address. */
@@ -272,7 +292,7 @@ async function startAtAddress(context: Context, options: StartOptions, { port, f
   const choice = { port, firstPort, saved: readAddress(stateDirectory), configuredPort };
   const state = await startLocalCluster({ ...options, preferred: preferredPorts(choice) }, process.env, context);
   saveAddress(stateDirectory, state, configuredPort);
-  return { state, notes: addressNotes(choice, state) };
+  return { state, notes: addressNotes(choice, state, stateDirectory) };
 }
 
 async function startFresh(
@@ -284,8 +304,9 @@ async function startFresh(
   if (flag(args, 'installNats')) await installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
   // Throws if nats-server is missing, before anything is started or written.
   findNatsServer(process.env);
+  const lastKeys = lastSecureDirectory(context);
   const options = startOptions(context, args, founded, wanted);
-  const warning = securityWarning(options, founded);
+  const warning = securityWarning(options, lastKeys);
   if (warning !== undefined) context.io.err.write(`warning: ${warning}\n`);
   try {
     const { state, notes } = await startAtAddress(context, options, wanted);
@@ -358,14 +379,18 @@ export const up: Command = {
         type: 'boolean',
         describe: 'Install nats-server first if it is missing (apt, brew)',
       })
-      .option('fresh', { type: 'boolean', describe: 'Delete the data of the previous cluster first' })
+      .option('fresh', {
+        type: 'boolean',
+        describe: 'Delete the data of the previous cluster first; the new one is secured only with --secure',
+      })
       .option('foreground', { type: 'boolean', describe: 'Run in the foreground, and stop the cluster at Ctrl-C' })
       .example('$0 up', 'start three nodes in the background, or the stopped nodes of a running cluster')
       .example('$0 up --nodes 5 --shards 64 --fresh', 'start a larger, empty cluster')
       .example('$0 up --topology clustered --nodes 5', 'start a cluster for partition tests'),
   async run(given, args) {
-    const wanted = wantedBy(given, args);
-    const context = contextFor(given, wanted, args);
+    const selected = withoutLogin(given, args);
+    const wanted = wantedBy(selected, args);
+    const context = contextFor(selected, wanted);
     const { io, stateDirectory, ownStateDirectory, configPath } = context;
     const usualConfig =
       stateDirectory === ownStateDirectory ? configPath : join(dirname(stateDirectory), defaultConfigName);

@@ -1,6 +1,4 @@
 /** The context passed to every command: the resolved global options and the connection to the cluster. */
-import { existsSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
 import {
   type Clock,
   isRingraftError,
@@ -24,21 +22,16 @@ import type { Consistency, KeyClient, RingraftClient } from '../../../client/cor
 import { type ClusterConfig, loadConfig } from '../../../protocol/config/index.js';
 import { mapSubject } from '../../../protocol/wire/index.js';
 import {
-  defaultConfigName,
-  effectiveConfigOf,
-  isSecuredDirectory,
   type LocalProcesses,
   type LocalState,
   localConfig,
   readState,
   type StateSearch,
-  searchedText,
-  searchStateDirectory,
   serversOf,
-  stateDirectoryName,
   systemProcesses,
 } from '../../local-cluster/index.js';
 import { type Io, inLines } from '../../terminal/index.js';
+import { ClusterSelection, type Target } from './cluster-selection.js';
 import type { Output } from './outputs.js';
 
 /** The global options as yargs parses them. */
@@ -90,9 +83,6 @@ export type Dependencies = {
   readonly processes?: LocalProcesses;
 };
 
-/** The servers to connect to. `cluster` is undefined if the servers must be asked for the name. */
-type Target = Pick<ConnectRequest, 'config' | 'servers'> & { readonly cluster: string | undefined };
-
 export const defaultTimeout = '5s';
 const defaultStallTimeoutMs = 30_000;
 
@@ -101,14 +91,16 @@ const longMs = 3_600_000;
 export class Context {
   private client: RingraftClient | undefined;
   private application: ApplicationConnection | undefined;
-  private search: StateSearch | undefined;
+  private readonly selection: ClusterSelection;
   private discoveredCluster: string | undefined;
 
   constructor(
     readonly io: Io,
     readonly args: GlobalArguments,
     private readonly dependencies: Dependencies,
-  ) {}
+  ) {
+    this.selection = new ClusterSelection(args, io.env, this.processes);
+  }
 
   /**
    * Returns whether a value-taking option is on the command line. An environment variable does not count, because it
@@ -143,7 +135,7 @@ export class Context {
   }
 
   get configPath(): string {
-    return resolve(this.args.config ?? defaultConfigName);
+    return this.selection.configPath;
   }
 
   /** The directory with the state of the local cluster. It may belong to a parent of the working directory. */
@@ -151,49 +143,22 @@ export class Context {
     return this.stateSearch.directory;
   }
 
-  /** The state directory without any search: `--state-dir`, or the one next to the configuration file. */
   get ownStateDirectory(): string {
-    return resolve(this.args.stateDir ?? join(dirname(this.configPath), stateDirectoryName));
+    return this.selection.ownStateDirectory;
   }
 
   get stateSearch(): StateSearch {
-    this.search ??= this.searchState();
-    return this.search;
+    return this.selection.stateSearch;
   }
-
-  private searchState(): StateSearch {
-    const own = { directory: this.ownStateDirectory, lastSearched: dirname(this.ownStateDirectory) };
-    if (this.args.stateDir !== undefined) return own;
-    if (this.args.config === undefined) return searchStateDirectory(process.cwd());
-    // The logins of a secured local cluster are in a directory of their own, away from its state.
-    const logins = dirname(this.configPath);
-    if (!isSecuredDirectory(logins) || existsSync(own.directory)) return own;
-    const found = searchStateDirectory(process.cwd());
-    const state = readState(found.directory);
-    return state?.secureDirectory === logins && state.brokers.some(this.isRunning) ? found : own;
-  }
-
-  private readonly isRunning: LocalProcesses['isRunning'] = (target) => this.processes.isRunning(target);
 
   /** Returns a context that ignores the local clusters of other directories, for a command that creates a cluster. */
   withoutSearch(): Context {
     return new Context(this.io, { ...this.args, stateDir: this.ownStateDirectory }, this.dependencies);
   }
 
-  /**
-   * The servers from `--server` or NATS_URL, or undefined if neither names one. An empty NATS_URL counts as unset. An
-   * empty `--server` is an error, because it usually comes from an unset shell variable.
-   */
-  private get askedServers(): readonly string[] | undefined {
-    const { server } = this.args;
-    const servers = (server ?? this.io.env.NATS_URL ?? '')
-      .split(',')
-      .map((url) => url.trim())
-      .filter((url) => url !== '');
-    if (servers.length > 0) return servers;
-    if (server !== undefined)
-      throw new RingraftError('BAD_REQUEST', '--server is empty: it must be the URL of a NATS server');
-    return undefined;
+  /** Returns the context that the command would have without `--config`. */
+  withoutConfig(): Context {
+    return new Context(this.io, { ...this.args, config: undefined }, this.dependencies);
   }
 
   requireConfig(): ClusterConfig {
@@ -241,56 +206,9 @@ export class Context {
     while (!this.signal.aborted) await this.pause(longMs);
   }
 
-  /**
-   * Resolves the cluster to connect to. In order of precedence: the explicitly named servers, the local cluster, the
-   * servers in `--config`.
-   */
   private target(): Target {
-    const local = readState(this.stateDirectory);
-    const servers = this.askedServers;
-    if (servers !== undefined) return this.targetAt(servers, local);
-    const named = this.args.config === undefined ? undefined : loadConfig(this.configPath);
-    if (local !== undefined && (named === undefined || this.isOfLocal(local, named))) {
-      // The file that the local cluster was started from has no credentials for a secured nats-server, so prefer the
-      // cluster's admin configuration.
-      const config = named === undefined || this.configPath === local.source ? (localConfig(local) ?? named) : named;
-      return {
-        config,
-        servers: this.runningServers(local),
-        cluster: this.args.cluster ?? local.cluster,
-      };
-    }
-    if (named === undefined) throw this.nothingNamed();
-    return { config: named, servers: named.nats.servers, cluster: this.args.cluster ?? named.cluster };
-  }
-
-  /**
-   * Returns whether `--config` refers to the local cluster: the cluster was started from that file, or the file lists
-   * one of its servers. Any other file refers to the cluster at its own servers, even if the local cluster has the same
-   * name.
-   */
-  private isOfLocal(local: LocalState, { cluster, nats }: ClusterConfig): boolean {
-    if (cluster !== local.cluster) return false;
-    if (local.source === undefined || [local.source, local.configPath].includes(this.configPath)) return true;
-    return serversOf(local).some((url) => nats.servers.includes(url));
-  }
-
-  /**
-   * Resolves the target for explicitly named servers. A configuration file found in the working directory may supply
-   * the cluster name and the credentials, but never the servers: the user did not choose that file, and its default
-   * server may belong to an unrelated system.
-   */
-  private targetAt(servers: readonly string[], local: LocalState | undefined): Target {
-    const isThere = this.args.config !== undefined || existsSync(this.configPath);
-    const config = isThere ? loadConfig(this.configPath) : undefined;
-    const cluster = this.args.cluster ?? config?.cluster;
-    if (local === undefined || !servers.every((url) => serversOf(local).includes(url))) {
-      return { config, servers, cluster: cluster ?? this.discoveredCluster };
-    }
-    // The administrator's login goes only to the running local cluster, and never replaces a login of the user's choice.
-    const hasLogin = this.args.config !== undefined || config?.nats.tls !== undefined;
-    const login = hasLogin || !local.brokers.some(this.isRunning) ? undefined : localConfig(local);
-    return { config: login ?? config, servers, cluster: cluster ?? local.cluster };
+    const target = this.selection.target();
+    return { ...target, cluster: target.cluster ?? this.discoveredCluster };
   }
 
   /** The name of the cluster in this very directory. It is the default if the servers do not have exactly one cluster. */
@@ -313,23 +231,6 @@ export class Context {
     }
     this.discoveredCluster = names?.length === 1 ? names[0] : own;
     return { ...request, cluster: this.cluster };
-  }
-
-  /**
-   * Returns the local servers that are still running. Another program may have taken the port of one that has exited.
-   */
-  private runningServers(local: LocalState): readonly string[] {
-    const brokers = local.brokers.filter(this.isRunning);
-    if (brokers.length > 0) return serversOf({ ...local, brokers });
-    const message = 'the local cluster is no longer running. Start it with `kvctl up`, or select another with --server';
-    throw new RingraftError('UNREACHABLE', message);
-  }
-
-  private nothingNamed(): RingraftError {
-    const message = existsSync(effectiveConfigOf(this.stateDirectory))
-      ? 'the local cluster is stopped. Start it with `kvctl up`, or select another with --server or --config'
-      : `no cluster found (${searchedText(this.stateSearch)}). Start one with \`kvctl up\`, or select one with --server or --config`;
-    return new RingraftError('CONFIG', message);
   }
 
   /** The servers that kvctl connects to, and its configuration for them, if it has one. */

@@ -31,7 +31,7 @@ export function parseHost(text: string): string {
 }
 
 /** Parses node names, or a count, which yields n1, n2 and so on. */
-function parseNodes(given: readonly string[]): readonly string[] {
+export function parseNodes(given: readonly string[]): readonly string[] {
   const [first = ''] = given;
   const isCount = given.length === 1 && /^\d+$/.test(first);
   const names = isCount ? Array.from({ length: parseCount(first, '--nodes', 1) }, (_, at) => `n${at + 1}`) : given;

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { parseCount } from '../../../base/text/index.js';
 import { loadConfig } from '../../../protocol/config/index.js';
 import {
+  commandLineFor,
   type LocalState,
   type PreferredPorts,
   portOfUrl,
@@ -49,7 +50,7 @@ export function preferredPorts({ port, firstPort, saved, configuredPort }: PortC
 }
 
 /** Returns the notes for a cluster that has just started. There are none if it is where the user expects it. */
-export function addressNotes(choice: PortChoice, state: LocalState): readonly string[] {
+export function addressNotes(choice: PortChoice, state: LocalState, stateDirectory: string): readonly string[] {
   const { port, saved, configuredPort } = choice;
   const address = serverText(state);
   const actual = portsOf({ servers: serversOf(state), leafServers: [] }).client;
@@ -58,7 +59,8 @@ export function addressNotes(choice: PortChoice, state: LocalState): readonly st
   const notes: string[] = [];
   if (taken !== undefined) {
     const instead = port === undefined && before !== undefined ? before : `port ${taken}`;
-    const back = actual.length === 1 ? `, or free the port and run \`kvctl down && kvctl up --port ${taken}\`` : '';
+    const restart = commandLineFor(stateDirectory, 'down', `up --port ${taken}`);
+    const back = actual.length === 1 ? `, or free the port and run \`${restart}\`` : '';
     notes.push(
       `port ${taken} is in use, so the cluster is at ${address} instead of ${instead}. Use the new address in your programs${back}`,
     );

@@ -24,9 +24,10 @@ const linesOf = (
   ...(subscribe.length === 0 ? [] : [`  ${name} may also subscribe to: ${subscribe.join(' ')}`]),
 ];
 
-export async function reportRefreshed({ io, args }: Context, refreshed: Refreshed): Promise<void> {
+export async function reportRefreshed(context: Context, refreshed: Refreshed): Promise<void> {
+  const { io, args } = context;
   const { directory, files, users, state, unsafeSubjects } = refreshed;
-  const { hint, next, notes } = reloadInstructions({ directory, state, needsRestart: false });
+  const { hint, next, notes } = reloadInstructions(context, { directory, state, needsRestart: false });
   const hasChanged = files.length > 0;
   for (const { name, problem } of users) {
     if (problem !== undefined) io.err.write(`note: ${name} may lack permissions: ${problem}\n`);

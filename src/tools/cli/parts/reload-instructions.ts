@@ -5,7 +5,9 @@
  */
 import { join } from 'node:path';
 import { formatTime, shellWord } from '../../../base/text/index.js';
+import { commandLineFor, readState, searchStateDirectory } from '../../local-cluster/index.js';
 import { fileNames, type Secured } from '../../security/index.js';
+import type { Context } from '../frame/context.js';
 
 export type ReloadInstructions = {
   /** The line printed before the commands. */
@@ -22,13 +24,32 @@ const ofLocalCluster =
 
 type Changed = Pick<Secured, 'directory' | 'state' | 'needsRestart'>;
 
-export function reloadInstructions({ directory, state, needsRestart }: Changed): ReloadInstructions {
-  const restart = ['nats-server --signal quit', `nats-server -c ${shellWord(join(directory, fileNames.server))}`];
+type ServerCommands = { readonly reload: readonly string[]; readonly restart: readonly string[] };
+
+/** Returns the commands for the running local cluster that uses the directory, or else for a server started by hand. */
+function serverCommands({ stateDirectory, processes }: Context, directory: string): ServerCommands {
+  for (const candidate of [stateDirectory, searchStateDirectory(process.cwd()).directory]) {
+    const local = readState(candidate);
+    const brokers = local?.brokers.filter((broker) => processes.isRunning(broker)) ?? [];
+    if (local?.secureDirectory !== directory || brokers.length === 0) continue;
+    return {
+      reload: brokers.map(({ pid }) => `nats-server --signal reload=${pid}`),
+      restart: [commandLineFor(candidate, 'down', local.topology === undefined ? 'up' : 'up --topology clustered')],
+    };
+  }
+  return {
+    reload: ['nats-server --signal reload'],
+    restart: ['nats-server --signal quit', `nats-server -c ${shellWord(join(directory, fileNames.server))}`],
+  };
+}
+
+export function reloadInstructions(context: Context, { directory, state, needsRestart }: Changed): ReloadInstructions {
+  const { reload: next, restart } = serverCommands(context, directory);
   if (needsRestart) {
     const reason = 'its address has changed, and it rejects every reload until it is restarted';
     return { hint: `next, restart nats-server, because ${reason}:`, next: restart, notes: [ofLocalCluster] };
   }
-  const reload = { hint: 'next, if nats-server is running, reload it:', next: ['nats-server --signal reload'] };
+  const reload = { hint: 'next, if nats-server is running, reload it:', next };
   if (state.addressChangedMs === undefined) return { ...reload, notes: [isTaken] };
   const since = `the server's address was changed at ${formatTime(state.addressChangedMs)}`;
   return {

@@ -1,7 +1,21 @@
 /** What `kvctl init --secure` takes over from an existing local cluster, so that its programs keep working. */
-import { type BootstrappedCluster, portsOf, readAddress, readBootstrappedCluster } from '../../local-cluster/index.js';
-import type { Arguments } from '../frame/command.js';
+import { join } from 'node:path';
+import { shellWord } from '../../../base/text/index.js';
+import {
+  type BootstrappedCluster,
+  checkFile,
+  commandLineFor,
+  isClusterRunning,
+  portsOf,
+  readAddress,
+  readBootstrappedCluster,
+  readState,
+  stateDirectoryName,
+} from '../../local-cluster/index.js';
+import { fileNames } from '../../security/index.js';
+import { type Arguments, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
+import { parseNodes } from './first-config.js';
 
 export type LocalToSecure = BootstrappedCluster & {
   readonly port: number | undefined;
@@ -11,11 +25,38 @@ export type LocalToSecure = BootstrappedCluster & {
 /** Returns undefined if there is no local cluster, or if the options describe another cluster or other machines. */
 export function localToSecure(context: Context, args: Arguments): LocalToSecure | undefined {
   const { stateDirectory, configPath } = context;
-  const address = readAddress(stateDirectory);
-  if (address === undefined || args.host !== undefined) return undefined;
+  if (args.host !== undefined) return undefined;
   const local = readBootstrappedCluster(stateDirectory, configPath);
   if (local === undefined || (context.args.cluster ?? local.config.cluster) !== local.config.cluster) return undefined;
   if (context.args.config !== undefined && local.source !== configPath) return undefined;
-  const { client, leaf } = portsOf(address);
-  return { ...local, port: client[0], leafPort: leaf[0] };
+  const nodes = parseNodes(texts(args, 'nodes'));
+  if (nodes.length > 0 && nodes.toSorted().join() !== local.members.toSorted().join()) return undefined;
+  const address = readAddress(stateDirectory);
+  const ports = address && portsOf(address);
+  return { ...local, port: ports?.client[0], leafPort: ports?.leaf[0] };
+}
+
+/** Whether `kvctl up --secure` could use the state directory, with the data that it may have. */
+function canStartIn({ stateDirectory, configPath }: Context, directory: string): boolean {
+  try {
+    const local = readBootstrappedCluster(stateDirectory, configPath);
+    if (local !== undefined) checkFile(local, join(directory, fileNames.nodes), true);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * The command line that starts the cluster of a new secured directory. If the files describe another cluster than the
+ * local one, it starts in that directory, and the local one keeps its data.
+ */
+export function securedStartLine(context: Context, directory: string): string {
+  const { stateDirectory, processes } = context;
+  const state = readState(stateDirectory);
+  const down = state !== undefined && isClusterRunning(state, processes) ? ['down'] : [];
+  const up = `up --secure ${shellWord(directory)}`;
+  if (canStartIn(context, directory)) return commandLineFor(stateDirectory, ...down, up);
+  const stop = down.map((command) => commandLineFor(stateDirectory, command));
+  return [...stop, commandLineFor(join(directory, stateDirectoryName), up)].join(' && ');
 }

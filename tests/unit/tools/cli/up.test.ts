@@ -115,7 +115,7 @@ test('while a cluster runs, options for a different one are refused by name, and
   for (const [options, said] of [
     [
       ['--shards', '8'],
-      /--shards 8: the local cluster was created with 1 shard\. To add shards, use `kvctl cluster grow-shards`.*`kvctl up --fresh`/,
+      /--shards 8: the local cluster was created with 1 shard\. To add shards, use `kvctl cluster grow-shards`.*`kvctl up --fresh --state-dir \S+`/,
     ],
     [['--nodes', '5'], /--nodes 5: the local cluster has 3 nodes: n1, n2, n3\. To add a node, use `kvctl node add`/],
     [['--port', '4998'], /is already running at nats:\/\/127\.0\.0\.1:4999\. Stop it first with `kvctl down`/],

@@ -1,0 +1,174 @@
+/** Selects the cluster of a command from its options, its environment and the local cluster's files. */
+import { existsSync } from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
+import { RingraftError } from '../../../base/index.js';
+import type { ConnectRequest } from '../../../client/connection/index.js';
+import { type ClusterConfig, loadConfig } from '../../../protocol/config/index.js';
+import {
+  commandLineFor,
+  defaultConfigName,
+  effectiveConfigOf,
+  isSecuredDirectory,
+  type LocalProcesses,
+  type LocalState,
+  localClusterAt,
+  localConfig,
+  readBootstrappedCluster,
+  readState,
+  type StateSearch,
+  searchedText,
+  searchStateDirectory,
+  serversOf,
+  stateDirectoryName,
+} from '../../local-cluster/index.js';
+import type { Io } from '../../terminal/index.js';
+
+type SelectingOptions = { readonly [Name in 'server' | 'cluster' | 'config' | 'stateDir']?: string | undefined };
+
+/** The servers to connect to. `cluster` is undefined if the servers must be asked for the name. */
+export type Target = Pick<ConnectRequest, 'config' | 'servers'> & { readonly cluster: string | undefined };
+
+export class ClusterSelection {
+  private search: StateSearch | undefined;
+  private isChecked = false;
+
+  constructor(
+    private readonly args: SelectingOptions,
+    private readonly env: Io['env'],
+    private readonly processes: LocalProcesses,
+  ) {}
+
+  get configPath(): string {
+    return resolve(this.args.config ?? defaultConfigName);
+  }
+
+  /** The state directory without any search: `--state-dir`, or the one next to the configuration file. */
+  get ownStateDirectory(): string {
+    return resolve(this.args.stateDir ?? join(dirname(this.configPath), stateDirectoryName));
+  }
+
+  get stateSearch(): StateSearch {
+    this.search ??= this.searchState();
+    return this.search;
+  }
+
+  private searchState(): StateSearch {
+    const own = { directory: this.ownStateDirectory, lastSearched: dirname(this.ownStateDirectory) };
+    if (this.args.stateDir !== undefined) return own;
+    if (this.args.config === undefined) return searchStateDirectory(process.cwd());
+    // The logins of a secured local cluster are in a directory of their own, away from its state.
+    const logins = dirname(this.configPath);
+    if (!isSecuredDirectory(logins) || existsSync(own.directory)) return own;
+    const found = searchStateDirectory(process.cwd());
+    const state = readState(found.directory);
+    return state?.secureDirectory === logins && state.brokers.some(this.isRunning) ? found : own;
+  }
+
+  private readonly isRunning: LocalProcesses['isRunning'] = (target) => this.processes.isRunning(target);
+
+  /**
+   * The servers from `--server` or NATS_URL, or undefined if neither names one. An empty NATS_URL counts as unset. An
+   * empty `--server` is an error, because it usually comes from an unset shell variable.
+   */
+  private get askedServers(): readonly string[] | undefined {
+    const { server } = this.args;
+    const servers = (server ?? this.env.NATS_URL ?? '')
+      .split(',')
+      .map((url) => url.trim())
+      .filter((url) => url !== '');
+    if (servers.length > 0) return servers;
+    if (server !== undefined)
+      throw new RingraftError('BAD_REQUEST', '--server is empty: it must be the URL of a NATS server');
+    return undefined;
+  }
+
+  /**
+   * Resolves the cluster to connect to. In order of precedence: the explicitly named servers, the local cluster, the
+   * servers in `--config`.
+   */
+  target(): Target {
+    const local = readState(this.stateSearch.directory);
+    const servers = this.askedServers;
+    if (servers !== undefined) return this.targetAt(servers, local);
+    const named = this.args.config === undefined ? undefined : loadConfig(this.configPath);
+    if (local !== undefined && (named === undefined || this.isOfLocal(local, named))) {
+      // The file that the local cluster was started from has no credentials for a secured nats-server, so prefer the
+      // cluster's admin configuration.
+      const config = named === undefined || this.configPath === local.source ? (localConfig(local) ?? named) : named;
+      return {
+        config,
+        servers: this.runningServers(local),
+        cluster: this.args.cluster ?? local.cluster,
+      };
+    }
+    if (named === undefined) throw this.nothingNamed();
+    const cluster = this.args.cluster ?? named.cluster;
+    if (local === undefined && !this.isChecked) this.checkNotTakenOver(cluster, named.nats.servers);
+    this.isChecked = true;
+    return { config: named, servers: named.nats.servers, cluster };
+  }
+
+  /**
+   * Throws if `--config` is the file of a stopped local cluster, and the local cluster of another directory would
+   * respond instead. Most have the same name and port. Programs that the user started from the file are not affected.
+   */
+  private checkNotTakenOver(cluster: string, servers: readonly string[]): void {
+    const { configPath } = this;
+    const isEffective = basename(dirname(configPath)) === stateDirectoryName;
+    const directory = isEffective ? dirname(configPath) : this.stateSearch.directory;
+    if (!existsSync(effectiveConfigOf(directory)) || readState(directory) !== undefined) return;
+    const other = localClusterAt(cluster, servers);
+    if (other === undefined) return;
+    if (!isEffective && readBootstrappedCluster(directory, configPath)?.source !== configPath) return;
+    throw new RingraftError(
+      'UNREACHABLE',
+      `the local cluster of ${configPath} is stopped, and ${other.url} now belongs to the one in ${other.stateDirectory}. Start yours with \`${commandLineFor(directory, 'up')}\`, or select the other with --server`,
+    );
+  }
+
+  /**
+   * Returns whether `--config` refers to the local cluster: the cluster was started from that file, or the file lists
+   * one of its servers. Any other file refers to the cluster at its own servers, even if the local cluster has the same
+   * name.
+   */
+  private isOfLocal(local: LocalState, { cluster, nats }: ClusterConfig): boolean {
+    if (cluster !== local.cluster) return false;
+    if (local.source === undefined || [local.source, local.configPath].includes(this.configPath)) return true;
+    return serversOf(local).some((url) => nats.servers.includes(url));
+  }
+
+  /**
+   * Resolves the target for explicitly named servers. A configuration file found in the working directory may supply
+   * the cluster name and the credentials, but never the servers: the user did not choose that file, and its default
+   * server may belong to an unrelated system.
+   */
+  private targetAt(servers: readonly string[], local: LocalState | undefined): Target {
+    const isThere = this.args.config !== undefined || existsSync(this.configPath);
+    const config = isThere ? loadConfig(this.configPath) : undefined;
+    const cluster = this.args.cluster ?? config?.cluster;
+    if (local === undefined || !servers.every((url) => serversOf(local).includes(url))) {
+      return { config, servers, cluster };
+    }
+    // The administrator's login goes only to the running local cluster, and never replaces a login of the user's choice.
+    const hasLogin = this.args.config !== undefined || config?.nats.tls !== undefined;
+    const login = hasLogin || !local.brokers.some(this.isRunning) ? undefined : localConfig(local);
+    return { config: login ?? config, servers, cluster: cluster ?? local.cluster };
+  }
+
+  /**
+   * Returns the local servers that are still running. Another program may have taken the port of one that has exited.
+   */
+  private runningServers(local: LocalState): readonly string[] {
+    const brokers = local.brokers.filter(this.isRunning);
+    if (brokers.length > 0) return serversOf({ ...local, brokers });
+    const message = 'the local cluster is no longer running. Start it with `kvctl up`, or select another with --server';
+    throw new RingraftError('UNREACHABLE', message);
+  }
+
+  private nothingNamed(): RingraftError {
+    const message = existsSync(effectiveConfigOf(this.stateSearch.directory))
+      ? 'the local cluster is stopped. Start it with `kvctl up`, or select another with --server or --config'
+      : `no cluster found (${searchedText(this.stateSearch)}). Start one with \`kvctl up\`, or select one with --server or --config`;
+    return new RingraftError('CONFIG', message);
+  }
+}

@@ -140,9 +140,10 @@ t.test('a modified file is detected', async (t) => {
   const bank = buckets.find(({ name }) => name === 'bank')?.id as number;
   const name = files.find((file) => file.buckets.includes(bank))?.name as string;
   appendFileSync(join(directory, id, name), 'x');
-  const { code, stdout } = await cluster.kvctl(['backup', 'verify', directory]);
+  const { code, stdout, stderr } = await cluster.kvctl(['backup', 'verify', directory]);
   t.equal(code, 1);
   t.match(stdout.toString(), `${name} is changed`);
+  t.match(stderr, /cannot be restored in full.* `kvctl backup create` with --full/);
   t.match((await cluster.kvctl(['backup', 'restore', directory, 'bank', '--as', 'other'])).stderr, /CORRUPT/);
 });
 
@@ -154,6 +155,10 @@ t.test('a damaged backup is named, is not used as a base, and is not silently re
   const { id } = await take();
   truncateSync(join(directory, sound.id, 'manifest.json'), 100);
   t.match(await kvctl(cluster, 'backup', 'ls', directory), new RegExp(`${id} .* damaged: the manifest of ${sound.id}`));
+  t.match(await cluster.kvctl(['backup', 'restore', directory, '--id', sound.id]), {
+    code: 1,
+    stderr: /CORRUPT: .*invalid JSON\)\. Nothing was restored\. Look for another backup/,
+  });
   const whole = await take();
   await kvctl(cluster, 'put', 'key-1', 'newest');
   const newest = await take();

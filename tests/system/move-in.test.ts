@@ -284,7 +284,7 @@ t.test('a full copy gets the space that the source has freed, and otherwise the 
   t.match(await moveIn('bounded'), {
     code: 0,
     equal: 41,
-    notes: ['maxBytes is 20000 in Ringraft and 10000 in JetStream'],
+    notes: ['maxBytes is 20000 in Ringraft and 10000 in JetStream; the bucket keeps its own setting'],
   });
 });
 
@@ -300,9 +300,11 @@ t.test('an unfit target or source is refused by name, and nothing is written', a
   await cluster.output('bucket', 'create', 'used', '--ordered');
   await client.put('used', 'a', 'own');
   await refused(4, /bucket used has writes that were not copied from JetStream/, 'used', '--source', 'one');
-  await cluster.output('bucket', 'create', 'one', '--ordered', '--history', '2');
-  await refused(4, /history is 2 in Ringraft and 1 in JetStream/, 'one');
+  await cluster.output('bucket', 'create', 'one', '--ordered', '--history', '2', '--ttl', '1h');
+  await refused(4, /history is 2 in Ringraft and 1 in JetStream\. Run `kvctl bucket config one --history 1`/, 'one');
   await cluster.output('bucket', 'config', 'one', '--history', '1');
+  await refused(4, /ttlMs is 3600000 in Ringraft and 0 in JetStream\. Run `kvctl bucket config one --ttl 0`/, 'one');
+  await cluster.output('bucket', 'config', 'one', '--ttl', '0');
   t.match(await moveIn('one'), { code: 0, isCreated: false, copied: 1 });
   await refused(4, /was copied from KV_one created .*, not from KV_two/, 'one', '--source', 'two');
   await there.streams.delete('KV_one');

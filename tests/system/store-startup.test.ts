@@ -115,7 +115,10 @@ t.test('instances that start at once all get their buckets, and a difference is 
     happened: 'unknown',
     message: /^created bucket drafts, index visits; then: invalid index name/,
   });
-  await t.rejects(limited.ensureBucket('sessions'), { code: 'DENIED', message: /the right to read the whole bucket/ });
+  await t.rejects(limited.ensureBucket('sessions'), {
+    code: 'DENIED',
+    message: /ensureBucket reads .* the right to read the whole bucket sessions/,
+  });
   await t.rejects(administrator.admin.createBucket('sessions', settings), { code: 'CONFLICT' });
   t.match(await cluster.output('bucket', 'create', 'sessions', '--ttl', '1h', '--if-missing'), /exists already/);
   t.match(await cluster.kvctl('bucket', 'create', 'sessions', '--ttl', '2h', '--if-missing'), { code: 4 });

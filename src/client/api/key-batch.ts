@@ -116,7 +116,8 @@ export class KeyBatch implements Carrier, AttemptHandler {
       // A write that is still in flight after a later call has ended was resent, and refused in its earlier attempt.
       const mayBeAnswered = pending.state === RequestState.Sent && !(isWrite(pending) && isLaterDecided);
       if (isOvertaken && !pending.isSettled && !mayBeAnswered) {
-        const message = 'the call got no result, and was not retried because a later call on its key has overtaken it';
+        const message =
+          'the call got no result, and was not retried because a later call on its key has overtaken it; repeat it only if it should come after that call';
         this.deps.exchange.fail(pending, pending.refusal ?? new RingraftError('BUSY', message));
       }
       isLaterDecided ||= pending.isDecided;

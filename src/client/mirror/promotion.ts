@@ -222,15 +222,18 @@ async function takeSequenceOver(target: ClusterTarget, isWhole: boolean): Promis
   }
 }
 
-const smallerFencesWords = 'fencing tokens may be smaller here than they were at the source';
+const smallerFencesWords =
+  'fencing tokens may be smaller here than they were at the source: stop the old lock holders, and reset the highest token that your resources remember';
 const supersededWords =
-  'some keys may have an older value from the history of the source, without its TTL or lease: the keys of locks were deleted, and other such keys stay until they are deleted';
-const uncomparedWords = 'versions that the source has purged may still be here';
+  'some keys may have an older value from the history of the source, without its TTL or lease: the keys of locks were deleted, and other such keys stay until they are deleted. Delete those that should have expired';
+const uncomparedWords =
+  'versions that the source has purged may still be here: purge those keys again if they must be gone';
 const unflaggedWords =
-  'keys were copied by or from release 0.2, which does not flag leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted';
-const copyingWords = 'copying the source had not finished: some keys may be missing or outdated';
+  'keys were copied by or from release 0.2, which does not flag leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted. Delete those yourself';
+const copyingWords =
+  'copying the source had not finished: some keys may be missing or outdated. Compare them with the source or a backup';
 const undescribedWords =
-  'the TTL, history, quota and indexes of the source are unknown, because it was never reached or a site runs release 0.2: set them with kvctl bucket set and kvctl bucket index';
+  'the TTL, history, quota and indexes of the source are unknown, because it was never reached or a site runs release 0.2: set them with kvctl bucket config and kvctl bucket index';
 
 type Takeover = {
   readonly rules: BucketRules | undefined;

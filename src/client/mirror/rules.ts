@@ -168,14 +168,14 @@ export class RuleKeeper {
       for (const error of refusals)
         logger.warn(
           { bucket: bucket.name, error },
-          'a mirror cannot apply an index or the history setting of its source; promotion will try again',
+          'a mirror cannot apply an index or the history setting of its source; promotion will try again. Keys are still replicated, and no action is needed until then',
         );
     } catch (error) {
       // The source's next report of its rules starts another attempt.
       this.adoption = undefined;
       logger.warn(
         { bucket: bucket.name, error: messageOf(error) },
-        'a mirror could not apply the indexes and history setting of its source, and will retry',
+        'a mirror could not apply the indexes and history setting of its source, and will retry; no action is needed',
       );
     }
   }

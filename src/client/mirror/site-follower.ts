@@ -94,7 +94,7 @@ export class SiteFollower {
     const message =
       merge === undefined
         ? 'the other cluster does not support active-active replication; upgrade it'
-        : `the bucket has the merge type ${merge} at the other site, but ${this.parts.merge} here; both must be the same`;
+        : `the bucket has the merge type ${merge} at the other site, but ${this.parts.merge} here; both must be the same. Nothing is replicated until you export the keys of one site, remove its bucket, and create its mirror again with --merge`;
     throw new RingraftError('BAD_REQUEST', message);
   }
 
@@ -108,7 +108,10 @@ export class SiteFollower {
     });
     while (left.length > 0 && !signal.aborted) {
       if (clock.nowMs() > latestMs || clock.wallMs() > latestWallMs)
-        throw new RingraftError('TIMEOUT', 'timed out writing the changes of the other site to this cluster');
+        throw new RingraftError(
+          'TIMEOUT',
+          'timed out writing the changes of the other site to this cluster; the mirror retries. If this persists, check kvctl status',
+        );
       const failed = await takeOver(left);
       const final = failed.find(
         ({ error }) => !isRingraftError(error) || !(error.mayRetry || error.happened === 'unknown'),

@@ -94,7 +94,7 @@ export class Cluster {
     }
     throw errorOf({
       code: 'TIMEOUT',
-      message: `parts of the response on ${subject} did not arrive within ${maxWait} ms`,
+      message: `parts of the response on ${subject} did not arrive within ${maxWait} ms; retry, or raise the timeout`,
       happened: 'no',
     });
   }

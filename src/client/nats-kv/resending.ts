@@ -37,7 +37,8 @@ export type BlockingWrite = {
 const lostWrite = (): Error =>
   errorOf({
     code: 'TIMEOUT',
-    message: 'no response to a write, although its shard accepts writes, and later calls on the key are waiting',
+    message:
+      'no response to a write, although its shard accepts writes, and later calls on the key are waiting; read the key before you write it again',
     happened: 'unknown',
   });
 

@@ -34,7 +34,7 @@ const isFinal = (error: unknown): boolean =>
   isDenied(error) || (error instanceof JetStreamApiError && error.status < 500);
 
 const partialResetWarning =
-  'a watch was reset, for example by a restore. Because it started without listing the keys, it reports removals only for keys that it has delivered';
+  'a watch was reset, for example by a restore. Because it started without listing the keys, it reports removals only for keys that it has delivered. If you cache other keys, read them again';
 
 type KnownChange = Change & { readonly key: string };
 

@@ -272,9 +272,13 @@ export class Administration {
 }
 
 const notYet = (target: NodeId, shard: number, timeoutMs: number): RingraftError =>
-  new RingraftError('TIMEOUT', `node ${target} did not become the leader of shard ${shard} in ${timeoutMs} ms`, {
-    happened: 'unknown',
-  });
+  new RingraftError(
+    'TIMEOUT',
+    `node ${target} did not become the leader of shard ${shard} in ${timeoutMs} ms; check that it is running and has caught up, and try again`,
+    {
+      happened: 'unknown',
+    },
+  );
 
 function notBegun(shard: number, timeoutMs: number, refusal: unknown): RingraftError {
   if (isRingraftError(refusal, 'BUSY')) return refusal;

@@ -72,16 +72,20 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
     return conflictAt(result.revision, result.message);
   }
   if (result.code === OrderRefusal.OutOfOrder) {
-    return new RingraftError('BUSY', 'an earlier call on the key is still in progress', {
+    return new RingraftError('BUSY', 'an earlier call on the key is still in progress; retry when it has finished', {
       happened,
       fields: { isOutOfOrder: true },
     });
   }
   if (result.code === OrderRefusal.Fenced) {
     // Another node may have forwarded a copy of the call before the fence was set.
-    return new RingraftError('TIMEOUT', 'the call timed out and was superseded by a later call on its key', {
-      happened: pending.isWrite ? 'unknown' : 'no',
-    });
+    return new RingraftError(
+      'TIMEOUT',
+      'the call timed out and was superseded by a later call on its key; repeat it only if it should come after that call',
+      {
+        happened: pending.isWrite ? 'unknown' : 'no',
+      },
+    );
   }
   if (code === undefined) {
     const message = `the node responded with the unknown code ${result.code}; upgrade the client`;
@@ -115,9 +119,13 @@ export const whyNoLeader: Causes = {
 
 /** The error for a write that is too old to be resent safely (see `maxResendSpanMs`). */
 export const errorOfAge = (pending: PendingOperation): RingraftError =>
-  new RingraftError('TIMEOUT', 'the write got no response, and is now too old to be retried safely', {
-    happened: happenedSoFar(pending),
-  });
+  new RingraftError(
+    'TIMEOUT',
+    'the write got no response, and is now too old to be retried safely; read the key before you write it again',
+    {
+      happened: happenedSoFar(pending),
+    },
+  );
 
 /**
  * The error for a request on a bucket from before a rollback or a new bootstrap of the cluster. If the request has not
@@ -127,7 +135,11 @@ export function errorOfLostHistory(happened: Happened): RingraftError {
   const what = 'the cluster was recreated or rolled back';
   return happened === 'no'
     ? new RingraftError('NOT_FOUND', `${what}, and the bucket of this request no longer exists`, { happened })
-    : new RingraftError('TIMEOUT', `${what} before the write got a response; the write was not retried`, { happened });
+    : new RingraftError(
+        'TIMEOUT',
+        `${what} before the write got a response; the write was not retried. Read the key before you write it again`,
+        { happened },
+      );
 }
 
 export function errorOfLostRange(pending: PendingOperation, shardId: ShardId): RingraftError {

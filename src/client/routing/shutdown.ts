@@ -60,7 +60,11 @@ export class Shutdown {
     try {
       await bus?.close();
     } catch (cause) {
-      throw new RingraftError('UNREACHABLE', `the connection did not close cleanly: ${messageOf(cause)}`, { cause });
+      throw new RingraftError(
+        'UNREACHABLE',
+        `the connection did not close cleanly: ${messageOf(cause)}; the client is closed anyway, and no action is needed`,
+        { cause },
+      );
     }
   }
 }

@@ -134,7 +134,7 @@ export class SnapshotAttempt {
     this.checkWanted();
     const { position, random } = this.parts;
     if (firstGap(captures.flatMap(({ shards }) => shards)) !== undefined) {
-      throw new RingraftError('BUSY', 'a shard is being split');
+      throw new RingraftError('BUSY', 'a shard is being split; retry shortly');
     }
     const hasKeys = ({ arcStart, arcEnd }: LedShard): boolean =>
       position === undefined || (position >= arcStart && position < arcEnd);

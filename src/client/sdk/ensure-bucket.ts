@@ -152,14 +152,17 @@ function missingIndexes(
     const known = indexes.find((index) => index.name === name);
     if (known === undefined || known.on === on)
       return known === undefined || (unique === true && known.unique !== true);
-    const message = `bucket ${bucket} already has an index ${name} on ${known.on} instead of ${on}; nothing was changed`;
+    const message = `bucket ${bucket} already has an index ${name} on ${known.on} instead of ${on}; nothing was changed. Use another name, or drop that index first`;
     throw new RingraftError('CONFLICT', message, { fields: { bucket, index: name } });
   });
 }
 
 async function describe(watcher: EnsureParts['watcher'], name: string, signal: AbortSignal) {
   const description = await watcher.describe(name, signal).catch((error: unknown) => {
-    throw withAdviceIfDenied(error, "checking a bucket's settings requires the right to read the whole bucket");
+    throw withAdviceIfDenied(
+      error,
+      `ensureBucket reads the settings through this subject, and requires the right to read the whole bucket ${name}. Grant that right, or leave out the call`,
+    );
   });
   if (description === undefined) {
     throw new RingraftError(

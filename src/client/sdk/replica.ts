@@ -247,7 +247,10 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
       if (this.failure !== undefined) throw this.failure.error;
       const timer = systemClock.after(timeoutMs, () => {
         waiter.settle(
-          new RingraftError('TIMEOUT', `no node confirmed within ${timeoutMs} ms that the local replica is up to date`),
+          new RingraftError(
+            'TIMEOUT',
+            `no node confirmed within ${timeoutMs} ms that the local replica is up to date; it may be stale. Retry, and check that the nodes are running`,
+          ),
         );
       });
       const abort = (): void => waiter.settle(abortedError(signal as AbortSignal, 'no'));

@@ -150,7 +150,7 @@ class Call<T> {
       if (isWrite && clock.nowMs() >= this.deadline.atMs) {
         throw new RingraftError(
           'TIMEOUT',
-          'the transaction timed out before its function returned; nothing was changed',
+          'the transaction timed out before its function returned; nothing was changed. Raise its timeout, or shorten the function',
         );
       }
       const limits = limitsOf({ timeout: this.deadline.leftMs(), signal });
@@ -170,7 +170,10 @@ export const isRefusedEarly = (error: unknown): boolean =>
   isRingraftError(error) && error.happened === 'no' && earlyRefusals.includes(error.code);
 
 const contended = (): RingraftError =>
-  new RingraftError('CONFLICT', 'other clients kept changing the keys that the transaction reads; nothing was changed');
+  new RingraftError(
+    'CONFLICT',
+    'other clients kept changing the keys that the transaction reads; nothing was changed. Retry later, or read fewer keys',
+  );
 
 function receiptOf(result: unknown): Buffer {
   try {

@@ -52,7 +52,13 @@ export async function openHttpEndpoint(address: string, pages: Pages): Promise<H
   });
   await new Promise<void>((resolve, reject) => {
     server.once('error', (cause) => {
-      reject(new RingraftError('UNREACHABLE', `cannot listen on ${address}: ${messageOf(cause)}`, { cause }));
+      reject(
+        new RingraftError(
+          'UNREACHABLE',
+          `cannot listen on ${address}: ${messageOf(cause)}; choose another address or port`,
+          { cause },
+        ),
+      );
     });
     server.listen(port, host, resolve);
   });

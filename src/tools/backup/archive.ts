@@ -168,7 +168,8 @@ export class Archive {
   }
 
   private reportDamage(fault: string, sinceMs: number | undefined): void {
-    this.parts.onTrouble(new RingraftError('CORRUPT', `${fault}; the archive continues with a new backup`), sinceMs);
+    const message = `${fault}; the archive continues with a new backup. The restore points that depend on it cannot be restored, but the cluster's data is not affected. Find out what deletes or changes files in the directory`;
+    this.parts.onTrouble(new RingraftError('CORRUPT', message), sinceMs);
   }
 
   /**

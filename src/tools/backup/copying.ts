@@ -196,7 +196,10 @@ async function fetchPiece(
     try {
       const answer = await client.askForBackup(nodeId, request, requestTimeoutMs);
       if (!('lines' in answer))
-        throw new RingraftError('BAD_REQUEST', `node ${nodeId} sent an unexpected response to a backup request`);
+        throw new RingraftError(
+          'BAD_REQUEST',
+          `node ${nodeId} sent an unexpected response to a backup request; check that kvctl and the node run compatible releases`,
+        );
       return pieceIn(answer.piece, answer.lines);
     } catch (error) {
       if (isRingraftError(error, 'NOT_FOUND')) throw new LostCheckpoint(nodeId, error);

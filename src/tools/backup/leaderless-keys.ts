@@ -25,7 +25,10 @@ export const leaderlessStream = (
       try {
         const answer = await client.askForBackup(nodes[tries % nodes.length] as string, request, requestTimeoutMs);
         if (!('lines' in answer))
-          throw new RingraftError('BAD_REQUEST', 'a node sent an unexpected response to a backup request');
+          throw new RingraftError(
+            'BAD_REQUEST',
+            'a node sent an unexpected response to a backup request; check that kvctl and the nodes run compatible releases',
+          );
         onSilent(answer.piece.silent ?? []);
         return pieceIn(answer.piece, answer.lines);
       } catch (error) {

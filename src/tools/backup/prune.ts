@@ -171,7 +171,9 @@ function refuseUnknown(known: readonly KnownBackup[]): void {
   for (const { fault } of known) if (fault?.kind === 'unreadable') throw fault.error;
   const foreign = known.findLast(isUnderAnotherKey)?.fault;
   if (foreign === undefined || known.some(({ manifest }) => manifest !== undefined)) return;
-  throw new RingraftError(foreign.kind === 'encrypted' ? 'CONFIG' : 'CORRUPT', foreign.reason);
+  if (foreign.kind === 'encrypted') throw new RingraftError('CONFIG', `${foreign.reason}. Nothing was deleted`);
+  const advice = foreign.kind === 'plaintext' ? 'Leave out --key-file' : 'Give its key with --key-file';
+  throw new RingraftError('CORRUPT', `${foreign.reason}. Nothing was deleted. ${advice}`);
 }
 
 /**

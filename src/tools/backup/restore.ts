@@ -192,7 +192,7 @@ async function renameInterims(client: RingraftClient, wanted: readonly Wanted[])
     } catch (cause) {
       if (!isRingraftError(cause)) throw cause;
       // The rename may have succeeded: if its response is lost, the retry no longer finds the temporary bucket.
-      const message = `${messageOf(cause)}; buckets restored so far: ${[...named, `perhaps ${name}`].join(', ')}`;
+      const message = `${messageOf(cause)}; buckets restored so far: ${[...named, `perhaps ${name}`].join(', ')}. Check that bucket, and restore the remaining ones by name`;
       throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
     }
     named.push(name);

@@ -30,10 +30,14 @@ async function ask(socketPath: string, operation: Operation, body: unknown, extr
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
     const neverSent = code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'EACCES';
-    throw new RingraftError('UNREACHABLE', `cannot reach the fault server at ${socketPath}: ${messageOf(cause)}`, {
-      happened: neverSent ? 'no' : 'unknown',
-      cause,
-    });
+    throw new RingraftError(
+      'UNREACHABLE',
+      `cannot reach the fault server at ${socketPath}: ${messageOf(cause)}. Restart the local cluster with \`kvctl down\` and \`kvctl up --topology clustered\``,
+      {
+        happened: neverSent ? 'no' : 'unknown',
+        cause,
+      },
+    );
   }
   if (answer.error !== undefined) throw decodeError(answer.error);
   return answer.result;

@@ -76,7 +76,11 @@ export async function healAll(ground: FaultTarget): Promise<readonly LedgerEntry
     await removeFault(ground, entry).catch((error: unknown) => failures.push(`${entry.id}: ${messageOf(error)}`));
   }
   await ground.control?.heal();
-  if (failures.length > 0) throw new RingraftError('UNREACHABLE', `cannot heal some faults: ${failures.join('; ')}`);
+  if (failures.length > 0)
+    throw new RingraftError(
+      'UNREACHABLE',
+      `cannot heal some faults: ${failures.join('; ')}. They may still be active; run \`kvctl fault heal\` again`,
+    );
   return entries;
 }
 
@@ -214,7 +218,11 @@ async function firstOf(
 }
 
 const notSeen = (what: string): RingraftError =>
-  new RingraftError('TIMEOUT', `${what}: timed out waiting for it to take effect`, { happened: 'unknown' });
+  new RingraftError(
+    'TIMEOUT',
+    `${what}: timed out waiting for it to take effect. Check \`kvctl status\` and \`kvctl fault ls\`, and try again`,
+    { happened: 'unknown' },
+  );
 
 async function untilEnded(ground: FaultTarget, endpoint: Endpoint): Promise<void> {
   const look = (): string | undefined => (ground.processes.conditionOf(endpoint) === 'ended' ? 'ended' : undefined);
@@ -225,7 +233,8 @@ async function untilEnded(ground: FaultTarget, endpoint: Endpoint): Promise<void
 async function witnessOf(ground: FaultTarget, spec: FaultSpec): Promise<Witness> {
   const { processes } = ground;
   const conditionIs = (endpoint: Endpoint, wanted: string, evidence: string): Witness => {
-    if (processes.conditionOf(endpoint) === 'ended') throw new RingraftError('CONFLICT', `${endpoint} is not running`);
+    if (processes.conditionOf(endpoint) === 'ended')
+      throw new RingraftError('CONFLICT', `${endpoint} is not running, so the fault was not injected. Start it first`);
     return () => (processes.conditionOf(endpoint) === wanted ? evidence : undefined);
   };
   switch (spec.kind) {

@@ -103,15 +103,17 @@ class Move {
     // The target is read first, because another process may be copying too.
     this.revision = (await this.sides.targetHead()).revision;
     const info = await this.sides.sourceInfo();
-    const refused = (why: string) => new RingraftError('CONFLICT', `bucket ${bucket.name} ${why}`);
-    const other = otherSettings(info.config, bucket).find(({ isDecisive }) => isDecisive);
+    const refused = (why: string) => new RingraftError('CONFLICT', `bucket "${bucket.name}" ${why}`);
+    const other = otherSettings(info.config, bucket).find(({ remedy }) => remedy !== undefined);
     if (other !== undefined)
       throw refused(
-        `no longer has the retention settings of its source: ${other.text}. Make them equal with kvctl bucket config, and run this again`,
+        `no longer has the retention settings of its source: ${other.text}. Run \`${other.remedy}\`, and then this command again`,
       );
     if (this.revision <= info.state.last_seq) return info;
     const revisions = `is at revision ${this.revision}, but the source is only at ${info.state.last_seq}`;
-    throw refused(`${revisions}: the source has lost writes or was restored. Remove the bucket, and run this again`);
+    throw refused(
+      `${revisions}: the source has lost writes or was restored. The bucket may hold the only copy of those writes. If you do not need them, remove it, and run this again`,
+    );
   }
 
   /** Copies at least what the source has now, and returns that state. */
@@ -237,7 +239,7 @@ class Move {
 
 function refusalOf(error: Error, { revision, key }: SourceVersion): Error {
   if (!isRingraftError(error)) return error;
-  const message = `revision ${revision} of key ${key} cannot be copied: ${error.message}`;
+  const message = `revision ${revision} of key ${key} cannot be copied: ${error.message}. Once that is resolved, run this again to resume`;
   return new RingraftError(error.code, message, { happened: error.happened, fields: error.fields, cause: error });
 }
 

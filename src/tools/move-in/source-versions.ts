@@ -46,8 +46,17 @@ export function versionOf(message: StreamMessage, translation: Translation): Sou
   const { root, ttlMs: bucketTtlMs, markerTtlMs } = translation;
   const { sequence: revision, subject, headers, payload } = message;
   const refused = (why: string) => new RingraftError('BAD_REQUEST', `revision ${revision} of the source ${why}`);
-  if (!subject.startsWith(root)) throw refused(`has the subject ${subject}, which does not begin with ${root}`);
-  if (headers === undefined) throw refused('has headers that are malformed or too long');
+  if (!subject.startsWith(root)) {
+    throw refused(
+      `has the subject ${subject}, which does not begin with ${root}, so it is not a key and cannot be copied. If you do not need it, purge that subject from the stream, and run this again`,
+    );
+  }
+  const key = Buffer.from(subject.slice(root.length));
+  if (headers === undefined) {
+    throw refused(
+      `has headers that are malformed or too long, so key ${key} cannot be copied. If you do not need its history, save its value, purge the key in JetStream, put the value back, and run this again`,
+    );
+  }
   const writtenAtMs = Math.floor(message.storedAtMs);
   const { kind, mark, ...traits } = changeOf(headers, translation);
   const thereMs = lifetimeMsOf(headers, translation);
@@ -59,6 +68,5 @@ export function versionOf(message: StreamMessage, translation: Translation): Sou
     ttlMs !== thereMs ||
     value.length < payload.length ||
     Object.keys(headers).some((name) => !/^(nats-|kv-operation$)/i.test(name));
-  const key = Buffer.from(subject.slice(root.length));
   return { key, revision, writtenAtMs, kind, mark, ...traits, value, endMs: ttlMs && writtenAtMs + ttlMs, hasExtras };
 }

@@ -59,8 +59,14 @@ function settingsOf(config: Config) {
   };
 }
 
-/** The settings of the source that the bucket does not have. `isDecisive`: the setting determines what is retained. */
-export function otherSettings(config: Config, bucket: MapBucket): readonly { text: string; isDecisive: boolean }[] {
+type OtherSetting = {
+  readonly text: string;
+  /** The command that gives the bucket the source's value. Defined only if the setting determines what is retained. */
+  readonly remedy: string | undefined;
+};
+
+/** The settings of the source that the bucket does not have. */
+export function otherSettings(config: Config, bucket: MapBucket): readonly OtherSetting[] {
   const { history = 1, ttlMs, maxBytes = 0, maxValueBytes, markerTtlMs = 0, description = '' } = bucket;
   const metadata = withoutEcho(bucket.metadata) ?? {};
   const here = { history, ttlMs, maxBytes, maxValueBytes, markerTtlMs, description, metadata };
@@ -68,8 +74,9 @@ export function otherSettings(config: Config, bucket: MapBucket): readonly { tex
     const own = here[name as keyof typeof here];
     const values =
       typeof own === 'number' ? `is ${own} in Ringraft and ${there} in JetStream` : "differs from JetStream's";
-    const isDecisive = name === 'history' || name === 'ttlMs';
-    return isDeepStrictEqual(own, there) ? [] : [{ text: `${name} ${values}`, isDecisive }];
+    const option = { history: `--history ${there}`, ttlMs: `--ttl ${there === 0 ? 0 : `${there}ms`}` }[name];
+    const remedy = option && `kvctl bucket config ${bucket.name} ${option}`;
+    return isDeepStrictEqual(own, there) ? [] : [{ text: `${name} ${values}`, remedy }];
   });
 }
 
@@ -79,19 +86,27 @@ function checkSource({ config, state, isRingraft }: JetStreamInfo, note: TargetP
   if (isRingraft) throw refused('it is served by Ringraft, not JetStream. Name the source with --from or --domain');
   if (isSet(config.mirror)) throw refused('it is a mirror. Move in the bucket that it mirrors instead');
   // A consumer would remove messages from any other kind of stream.
-  if (config.retention !== 'limits') throw refused(`its retention policy must be limits, not ${config.retention}`);
+  if (config.retention !== 'limits')
+    throw refused(
+      `its retention policy must be limits, not ${config.retention}. Only a key-value bucket can be moved in`,
+    );
   if (history === 0 || history > maxOf('history'))
     throw refused(
-      `its history is ${history || 'unlimited'}, but a bucket keeps at most ${maxOf('history')} versions per key`,
+      `its history is ${history || 'unlimited'}, but a bucket keeps at most ${maxOf('history')} versions per key. If you do not need the older versions, lower it in JetStream, and run this again`,
     );
   if (state.last_seq >= 2 ** 47)
-    throw refused(`its revision is ${state.last_seq}, but the revisions of a bucket must be below 2^47`);
+    throw refused(
+      `its revision is ${state.last_seq}, but the revisions of a bucket must be below 2^47. To copy only the current values, use kvctl import --from-nats-kv`,
+    );
   if (limitOf(config.max_msg_size) > maxOf('maxValueBytes'))
-    note(`max_value_size is lowered from ${config.max_msg_size} to ${maxOf('maxValueBytes')}, the maximum of a bucket`);
+    note(
+      `max_value_size is lowered from ${config.max_msg_size} to ${maxOf('maxValueBytes')}, the maximum of a bucket; larger values are refused`,
+    );
   for (const field of uncopiedFields) if (isSet(config[field])) note(`the setting ${field} is not copied`);
 }
 
-const instead = 'Remove it, or choose another name and give the JetStream bucket with --source';
+const instead =
+  'Remove it if you do not need its data, or choose another name and give the JetStream bucket with --source';
 
 /** Throws CONFLICT unless every revision of the bucket was copied. */
 export function checkCopy({ name }: MapBucket, { revision, replayedUpTo }: BucketHead): void {
@@ -133,10 +148,14 @@ async function adopt(parts: TargetParts, bucket: MapBucket, info: JetStreamInfo)
     const from = origin ?? 'a source that its metadata no longer names';
     throw refused(`was copied from ${from}, not from ${originOf(info)}. ${instead}`);
   }
-  for (const { text, isDecisive } of otherSettings(info.config, bucket)) {
-    if (isDecisive)
-      throw refused(`must have the retention settings of its source: ${text}. Change that with kvctl bucket config`);
-    note(text);
+  for (const { text, remedy } of otherSettings(info.config, bucket)) {
+    if (remedy !== undefined) {
+      throw new RingraftError(
+        'CONFLICT',
+        `bucket "${name}" must have the retention settings of its source: ${text}. Run \`${remedy}\`, and then this command again`,
+      );
+    }
+    note(`${text}; the bucket keeps its own setting`);
   }
   if (origin !== undefined) return false;
   const metadata = { [echoEntry]: encodeEchoed(info.config), ...bucket.metadata, [originEntry]: originOf(info) };

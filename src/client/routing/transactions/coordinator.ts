@@ -84,7 +84,11 @@ type Finished = {
 type RoundResult = TransactionAnswer | 'outOfOrder' | undefined;
 
 const locked = (): RingraftError =>
-  new RingraftError('BUSY', 'the keys are locked by other transactions; nothing was changed', { happened: 'no' });
+  new RingraftError(
+    'BUSY',
+    'the keys are locked by other transactions; nothing was changed. Retry, or raise the timeout',
+    { happened: 'no' },
+  );
 
 export class Coordinator {
   /** The attempts and turns that may still hold locks. */

@@ -109,7 +109,10 @@ export class TransactionCalls {
   private async waitForCopy(earlier: Copy, call: TransactionCall, execution: Execution): Promise<void> {
     execution.scope.happened = 'unknown';
     if (!(await execution.waitFor(earlier.ended, call.deadlineMs - this.deps.clock.nowMs()))) {
-      throw new RingraftError('TIMEOUT', 'an earlier transaction with this request id is still running');
+      throw new RingraftError(
+        'TIMEOUT',
+        'an earlier transaction with this request id is still running; send it again later with the same id to learn the outcome',
+      );
     }
     execution.scope.happened = earlier.execution.scope.happened;
   }

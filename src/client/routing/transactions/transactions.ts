@@ -172,7 +172,7 @@ export class Transactions {
       if (left > 0) return left;
       throw new RingraftError(
         'BUSY',
-        'the keys in the conditions kept changing until the timeout; nothing was changed',
+        'the keys in the conditions kept changing until the timeout; nothing was changed. Retry, or raise the timeout',
       );
     };
     const { execution, member } = transaction;

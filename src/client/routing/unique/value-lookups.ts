@@ -215,5 +215,5 @@ function inRequests(all: readonly PendingValue[]): readonly (readonly PendingVal
 const timedOut = ({ index, timeoutMs }: ValueQuery): RingraftError =>
   new RingraftError(
     'TIMEOUT',
-    `the check of unique index ${index.name} did not finish within ${Math.ceil(timeoutMs)} ms; nothing was changed`,
+    `the check of unique index ${index.name} did not finish within ${Math.ceil(timeoutMs)} ms; nothing was changed. Retry, or raise the timeout`,
   );

@@ -92,7 +92,7 @@ export class UniqueWrites {
     const leftMs = (): number => {
       const left = deadlineMs - clock.nowMs();
       if (left > 0) return left;
-      throw new RingraftError('BUSY', `${obstacle}; nothing was changed`);
+      throw new RingraftError('BUSY', `${obstacle}; nothing was changed. Retry, or raise the timeout`);
     };
     if (!this.knowsUniqueIndex(asked)) await maps.fetch(leftMs());
     for (const { bucketId } of this.indexedWrites(asked)) this.withoutNewValues.delete(bucketId);

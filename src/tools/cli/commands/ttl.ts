@@ -53,7 +53,9 @@ async function withoutTtl(context: Context, client: KeyClient, key: Buffer): Pro
     }
   } catch (error) {
     if (!isRingraftError(error)) throw error;
-    context.warn(`the key has no TTL, but may be attached to a lease: ${inOneLine(error.message)}`);
+    context.warn(
+      `the key has no TTL, but may be attached to a lease: ${inOneLine(error.message)}. Repeat the command to find out`,
+    );
   }
   return 'for ever';
 }

@@ -11,5 +11,7 @@ export const backupReporter = ({ clock, io }: Context, client: RingraftClient, s
     // The path must be absolute, because the record is read from other working directories.
     location: shown.includes('://') ? shown : resolve(shown) + sep,
     onFailure: (reason) =>
-      void io.err.write(`kvctl: the backup is stored, but \`kvctl status\` may show an older one: ${reason}\n`),
+      void io.err.write(
+        `kvctl: the backup is stored, but \`kvctl status\` may show an older one: ${reason}. No action is needed; the next backup updates it\n`,
+      ),
   });

@@ -27,7 +27,7 @@ export function warnOfLevelOne(io: Io, manifest: Manifest | undefined): void {
 }
 
 export const silentNodesWarning = (nodes: readonly string[]): string =>
-  `${nodes.join(', ')} did not respond, so the backup lacks any leaderless writes that were stored only there`;
+  `${nodes.join(', ')} did not respond, so the backup lacks any leaderless writes that were stored only there. Take another backup once all nodes respond`;
 
 /**
  * Suggests a sibling of the directory, quoted for a shell. A subdirectory would show up in listings of the directory.

@@ -110,7 +110,9 @@ export const ls: Command = {
     ];
     await write(io.out, table(shown, rows, colorsFor(io.out, io.env)));
     for (const { fromMs, toMs } of gaps.slice(-shownGaps)) {
-      io.err.write(`kvctl: the archive has no restore points between ${formatTime(fromMs)} and ${formatTime(toMs)}\n`);
+      io.err.write(
+        `kvctl: the archive has no restore points between ${formatTime(fromMs)} and ${formatTime(toMs)}, so --at in that period restores the earlier time\n`,
+      );
     }
     return exitCodes.ok;
   },

@@ -24,7 +24,7 @@ import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, flag, optionalText } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { severalClustersMessage } from '../../parts/backup-clusters.js';
-import { warnOfPassedOver, withOlderBackup } from '../../parts/backup-faults.js';
+import { nothingRestored, warnOfPassedOver, withDamageAdvice, withOlderBackup } from '../../parts/backup-faults.js';
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
 import { settingsLine } from '../../parts/cluster-settings.js';
 import { warnOfLevelOne } from '../../parts/level-one-backup.js';
@@ -58,7 +58,7 @@ async function restoreClusterSettings(context: Context, kept: Manifest['settings
     return kept === undefined ? {} : await restoreSettings(await context.connect(), kept);
   } catch (cause) {
     if (!isRingraftError(cause)) throw cause;
-    const message = `all buckets were restored, but the cluster settings may not have been: ${cause.message}`;
+    const message = `all buckets were restored, but the cluster settings may not have been: ${cause.message}. Check them with \`kvctl cluster status\`, and correct them with \`kvctl cluster set\``;
     throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
   }
 }
@@ -234,7 +234,9 @@ export const restore: Command = {
     if (choice.candidates.length > 1) context.warn(severalClustersMessage(choice, 'Using the last of these'));
     const { excluded } = choice;
     const chain = await findChain(store, id, atMs, excluded).catch(async (error: unknown) => {
-      throw id === undefined ? await withOlderBackup(error, store, atMs, excluded) : error;
+      throw id === undefined
+        ? await withOlderBackup(error, store, atMs, excluded)
+        : withDamageAdvice(error, nothingRestored);
     });
     const isDryRun = flag(args, 'dryRun');
     const job = { store, chain, options, excluded };

@@ -6,7 +6,7 @@ import { chooseCluster, findChain, verifyLayer, type WrongFile } from '../../../
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, optionalText } from '../../frame/command.js';
 import { severalClustersMessage } from '../../parts/backup-clusters.js';
-import { warnOfPassedOver } from '../../parts/backup-faults.js';
+import { notRestorable, warnOfPassedOver, withDamageAdvice } from '../../parts/backup-faults.js';
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
 import { warnOfLevelOne } from '../../parts/level-one-backup.js';
 
@@ -24,7 +24,10 @@ export const verify: Command = {
     if (choice.isInDoubt || choice.candidates.length > 1) {
       io.err.write(`kvctl: ${severalClustersMessage(choice, 'Verifying only the last of these')}\n`);
     }
-    const chain = await findChain(store, backupId, undefined, choice.excluded);
+    const fail = (error: unknown): never => {
+      throw withDamageAdvice(error, notRestorable);
+    };
+    const chain = await findChain(store, backupId, undefined, choice.excluded).catch(fail);
     warnOfPassedOver(io, chain);
     warnOfLevelOne(io, chain.newest.manifest);
     const progress = fileProgress({ io }, 'verifying', chain);
@@ -40,6 +43,8 @@ export const verify: Command = {
         );
         files += manifest.files.length;
       }
+    } catch (error) {
+      fail(error);
     } finally {
       progress.stop();
     }
@@ -51,6 +56,7 @@ export const verify: Command = {
       const all = chain.length === 1 ? id : `${id} and the ${chain.length - 1} before it that it builds on`;
       const sound = `${all}: ${counted(files, 'file')}, all as ${files === 1 ? 'it was' : 'they were'} written\n`;
       await write(io.out, lines.length === 0 ? sound : lines.join(''));
+      if (wrong.length > 0) io.err.write(`kvctl: files are missing or damaged. ${notRestorable}\n`);
     }
     return wrong.length === 0 ? exitCodes.ok : exitCodes.error;
   },

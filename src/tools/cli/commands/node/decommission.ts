@@ -47,7 +47,10 @@ async function untilRemoved(
       return true;
     }
     if (node.condition === 'up')
-      throw new RingraftError('CONFLICT', `the drain of ${id} was cancelled: another command recommissioned the node`);
+      throw new RingraftError(
+        'CONFLICT',
+        `the drain of ${id} was cancelled: another command recommissioned the node. It stays in the cluster; run this command again to remove it`,
+      );
     tell(view.problems);
     await meter.look(view, toGo(node) === 0);
     gauge.look(node, meter.note);

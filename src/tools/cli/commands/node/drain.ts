@@ -26,7 +26,10 @@ async function untilDrained(
     // A node that was removed meanwhile holds no replicas.
     if (node === undefined) return true;
     if (node.condition === 'up')
-      throw new RingraftError('CONFLICT', `the drain of ${id} was cancelled: another command recommissioned the node`);
+      throw new RingraftError(
+        'CONFLICT',
+        `the drain of ${id} was cancelled: another command recommissioned the node. It stays in the cluster; run this command again to drain it`,
+      );
     tell(view.problems);
     await meter.look(view, node.condition === 'drained');
     gauge.look(node, meter.note);

@@ -111,7 +111,8 @@ async function print(
 /** The manager lists the sizes of only some shards. The others count as average ones, and a node to be added as having space. */
 async function readFreeSpace(context: Context): Promise<FreeSpace> {
   const view = await viewIfManaged(await context.connect(), context.timeoutMs);
-  if (view === undefined) context.warn('the manager does not respond, so this plan ignores free space');
+  if (view === undefined)
+    context.warn('the manager does not respond, so this plan ignores free space. Check `kvctl status`, and plan again');
   if (view?.placement === undefined) return unlimitedSpace;
   const { spareBytes, meanShardBytes } = view.placement;
   const spare = new Map(Object.entries(spareBytes));
@@ -123,7 +124,9 @@ async function readFreeSpace(context: Context): Promise<FreeSpace> {
 
 function warnOfSpace(context: Context, { withheld, unplaced }: PlacementPlan): void {
   for (const node of new Set(withheld.map(({ node }) => node)))
-    context.warn(`${node} cannot take its share of replicas now: it lacks free space or does not respond`);
+    context.warn(
+      `${node} cannot take its share of replicas now: it lacks free space or does not respond. Check \`kvctl node ls\``,
+    );
   if (unplaced.length > 0)
     context.warn(
       `no node can take a new replica of ${counted(unplaced.length, 'shard')}. Free disk space or add a node`,

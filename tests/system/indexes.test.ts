@@ -111,7 +111,10 @@ t.test('kvctl queries an index', async (t) => {
   t.equal(`${top.stdout}${next}`, `${(await expected(() => true)).reverse().slice(0, 4).join('\n')}\n`);
   t.equal(await find('age', '--count', '--limit', '7'), '7\n');
   t.equal(await find('age', '--rank', (await expected(() => true))[12] ?? ''), '12\n');
-  t.match(await cluster.kvctl(['find', '-b', 'users', 'size=1']), { code: 3, stderr: /no index "size"/ });
+  t.match(await cluster.kvctl(['find', '-b', 'users', 'size=1']), {
+    code: 3,
+    stderr: /no index "size".*\. To create it, run:\n {2}kvctl bucket index users size '\$\.size'\n/,
+  });
   t.match(await cluster.kvctl(['find', '-b', 'users', 'name=1']), {
     code: 0,
     stderr: /nothing found\. To match the string "1", write/,

@@ -83,23 +83,25 @@ function noteInnerRows(head: string, options: JsonOptions): void {
 
 /**
  * Suggests `--rows` and `--key` for an object that is read as a map, if it seems to wrap a list of rows. GeoJSON always
- * does, so it is refused unless a format is given.
+ * does, so it is refused unless a format is given. Returns whether it warned.
  */
-function adviseOnList(
+function warnOfList(
   head: string,
   format: JsonFormat | undefined,
   listName: string | undefined,
   options: JsonOptions,
-): void {
+): boolean {
   const list = longestList(head);
-  if (list === undefined || format === 'map' || (options.key ?? options.value) !== undefined) return;
+  if (list === undefined || format === 'map' || (options.key ?? options.value) !== undefined) return false;
   const advice = jsonKeyAdvice(head, list.path, options);
   if (format === undefined && isGeoJson(head)) {
     throw new RingraftError('BAD_REQUEST', `--key is required to import the features of a GeoJSON file. ${advice}`);
   }
-  if (listName === undefined && 2 * list.text.length < head.length) return;
+  if (listName === undefined && list.path[0] !== 'data' && 2 * list.text.length < head.length) return false;
   const name = JSON.stringify(list.path.join('.'));
-  options.note(`without --key, the list ${name} is stored inside one value instead of as rows. ${advice}`);
+  const effect = `each outer field becomes a key, and the list ${name} is stored inside one value instead of as rows`;
+  options.note(`warning: without --key, ${effect}. ${advice}`);
+  return true;
 }
 
 /** `head` is the start of `text`. */
@@ -154,9 +156,10 @@ export function openJson(
       return opened(`a list in ${path.join('.')} of JSON`, records, isGuessed ? rowsFrame : wrappedFrame(path));
     }
     case 'map': {
-      adviseOnList(head, format, kind.listName, options);
+      const mayBeMisread = warnOfList(head, format, kind.listName, options);
       const asMembers = format !== undefined || options.key !== undefined || options.value !== undefined;
-      return opened('an object in JSON', readMap(json, options, asMembers), asMembers ? mapFrame : undefined);
+      const records = readMap(json, options, asMembers);
+      return { ...opened('an object in JSON', records, asMembers ? mapFrame : undefined), mayBeMisread };
     }
   }
 }

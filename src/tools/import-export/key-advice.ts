@@ -24,6 +24,9 @@ function rankOf({ name }: SampledColumn): number {
 const isUnique = ({ name, cells }: SampledColumn): boolean =>
   name !== '' && cells.every((cell) => Boolean(cell?.trim())) && new Set(cells).size === cells.length;
 
+export const bestKey = (columns: readonly SampledColumn[]): SampledColumn | undefined =>
+  columns.filter(isUnique).sort((a, b) => rankOf(a) - rankOf(b))[0];
+
 /** A terminal would act on such a name when the command is shown or pasted. */
 export const hasControls = (name: string): boolean => /\p{Cc}/u.test(name);
 
@@ -43,7 +46,7 @@ export function keyAdvice(
   advising: Advising,
   others: AddedOptions = {},
 ): string {
-  const [best] = columns.filter(isUnique).sort((a, b) => rankOf(a) - rankOf(b));
+  const best = bestKey(columns);
   if (best === undefined) {
     const command = toRun(advising, { ...others, key: noun.toUpperCase() });
     return `No ${noun} is filled and different in every row, and rows with the same key replace each other. After choosing one${command}`;

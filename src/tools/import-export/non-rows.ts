@@ -1,23 +1,20 @@
 /**
  * Recognizes the comments and footers among the rows of a table.
  *
- * Invariant: a line that is a valid row is skipped only if an option says so, or if it is a comment like those above the
- * table. Any other suspicious line is imported, and named in a note.
+ * Invariant: a line that is a valid row is skipped only if an option says so, if it is a comment like those above the
+ * table, or if it is clearly a total. Any other suspicious line is imported, and named in a note.
  */
 import { counted, shellWord } from '../../base/text/index.js';
 import { quoted } from './record.js';
 import type { Layout, TableOptions } from './table-layout.js';
+import type { Dialect, SplitRow } from './table-rows.js';
 import type { TextWindow } from './text-window.js';
+import { beginsWithTotal, maxFooterLength, maxFooterRows, Totals } from './totals.js';
 
 type Cells = readonly (string | null)[];
 type Seen = { readonly line: number; readonly text: string; count: number };
 
-const footerWords = /^\s*((grand )?totals?:?\s*$|sum:?\s*$|(sources?|notes?):)/i;
-/** A row this close to the end of the file may be a footer. */
-const maxFooterLength = 2000;
-
-/** A footer may have this many rows that look like data, such as averages below the totals. */
-const maxFooterRows = 5;
+const remarkWords = /^\s*(sources?|notes?):/i;
 
 const commentMarkOf = (source: string): string | undefined => /^(#|\/\/|--(?= )|%)/.exec(source)?.[0];
 const commentOption = (mark: string): string => `--comment${mark === '--' ? '=' : ' '}${shellWord(mark)}`;
@@ -37,10 +34,12 @@ export class NonRows {
   private longComment: string | undefined;
   /** The line below the last imported row. */
   private nextLine: number | undefined;
+  private readonly totals = new Totals();
+  private readonly skippedTotals: { readonly text: string; readonly line: number; readonly lastLine: number }[] = [];
 
   constructor(
     private readonly options: TableOptions,
-    private readonly layout: Pick<Layout, 'hasComments' | 'delimiter'>,
+    private readonly layout: Pick<Layout, 'hasComments' | 'hasSkippedComments' | 'delimiter'>,
     private readonly width: number,
   ) {}
 
@@ -53,8 +52,26 @@ export class NonRows {
 
   /** Whether a row is a comment like those above the table. Like any row, it extends to the end of its quoted cells. */
   isComment(source: string, cells: Cells, isValidRow: boolean): boolean {
-    if (!this.layout.hasComments || this.options.comment !== undefined || !source.startsWith('#')) return false;
+    const isExpected = this.layout.hasComments || (this.layout.hasSkippedComments && !isValidRow);
+    if (!isExpected || this.options.comment !== undefined || !source.startsWith('#')) return false;
     return source[1] === ' ' || cells.length === 1 || (!isValidRow && cells.length < this.width);
+  }
+
+  /** Whether `skipsTotal` needs more text below the row. */
+  needsTextBelow({ cells, next }: SplitRow, window: TextWindow): boolean {
+    return !window.isLast && window.text.length - next <= maxFooterLength && beginsWithTotal(cells);
+  }
+
+  /** Whether a row is skipped as a total. `window` is at the line below it. */
+  skipsTotal(source: string, cells: Cells, line: number, window: TextWindow, dialect: Dialect): boolean {
+    if (this.options.toLine !== undefined || !this.totals.includes(cells, window, window.at, dialect)) return false;
+    this.skippedTotals.push({ text: quoted(source), line, lastLine: window.line - 1 });
+    return true;
+  }
+
+  /** The option that skips a footer. It also turns off the detection of totals, so it must exclude those too. */
+  private optionToSkipFrom(line: number): string {
+    return `--to-line ${Math.min(line, this.skippedTotals[0]?.line ?? line) - 1}`;
   }
 
   onComment(line: number, lines: number): void {
@@ -73,10 +90,11 @@ export class NonRows {
       const comments = this.commentLike.get(mark) ?? seen();
       comments.count++;
       this.commentLike.set(mark, comments);
-    }
+    } else this.totals.onData(cells);
     const isApart = (this.footerLike !== undefined && !this.hasDataInFooter) || line !== this.nextLine;
     const isProse = hasSpace && !this.isPadded && (isApart || isShort);
-    const isFooterLike = footerWords.test(cells[0] ?? '') || isProse || (isApart && filledIn(cells) === 1);
+    const isFooterLike =
+      beginsWithTotal(cells) || remarkWords.test(cells[0] ?? '') || isProse || (isApart && filledIn(cells) === 1);
     if (this.footerLike !== undefined && !isFooterLike) this.hasDataInFooter = true;
     if (this.hasDataInFooter && (this.footerLike?.count ?? 0) >= maxFooterRows) {
       [this.footerLike, this.hasDataInFooter] = [undefined, false];
@@ -94,7 +112,7 @@ export class NonRows {
     const below = window.text.slice(window.at).split(/[\r\n]+/);
     if (below.some((text) => filledIn(text.split(this.layout.delimiter)) >= this.width)) return '';
     const firstLine = this.hasDataInFooter ? line : (this.footerLike?.line ?? line);
-    return `. If ${quoted(source)} is a footer, add --to-line ${firstLine - 1}`;
+    return `. If ${quoted(source)} is a footer, add ${this.optionToSkipFrom(firstLine)}`;
   }
 
   notes(): readonly string[] {
@@ -107,10 +125,13 @@ export class NonRows {
       const fix = "To skip only the lines that begin with #, import with --comment '#'";
       notes.push(`skipped ${longComment} as one comment, because one cell spans them. ${fix}`);
     }
+    for (const { text, line, lastLine } of this.skippedTotals) {
+      notes.push(`skipped ${text} in line ${line} as a footer. To import it, add --to-line ${lastLine}`);
+    }
     if (footer !== undefined && this.options.toLine === undefined) {
       const below = footer.count > 1 ? ` and the ${counted(footer.count - 1, 'row')} below it` : '';
-      const fix = `If that is a footer, import with --to-line ${footer.line - 1}`;
-      notes.push(`read ${footer.text} in line ${footer.line}${below} as data. ${fix}`);
+      const fix = `If that is a footer, import with ${this.optionToSkipFrom(footer.line)}`;
+      notes.push(`warning: read ${footer.text} in line ${footer.line}${below} as data. ${fix}`);
     }
     return notes;
   }

@@ -46,6 +46,8 @@ export type Opened = {
   readonly frame?: Frame | undefined;
   /** Returns the additional options that an import of the rejects file needs. */
   readonly optionsToRepeat?: () => string | undefined;
+  /** Whether the user probably meant other keys, and was warned of that. */
+  readonly mayBeMisread?: boolean;
 };
 
 export type Reports = {

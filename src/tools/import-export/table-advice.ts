@@ -1,6 +1,7 @@
 /** Finds the options that a table without a key column needs. */
-import { type AddedOptions, type Advising, hasControls, keyAdvice } from './key-advice.js';
+import { type AddedOptions, type Advising, bestKey, hasControls, keyAdvice } from './key-advice.js';
 import {
+  findsHeader,
   isComment,
   type Layout,
   mayBeTitle,
@@ -11,6 +12,7 @@ import {
   usualWidth,
 } from './table-layout.js';
 import { rowAt } from './table-rows.js';
+import { TableSurvey } from './table-survey.js';
 
 const maxSampledColumns = 200;
 
@@ -33,7 +35,10 @@ function firstRowOf(rows: readonly TopRow[], width: number): TopRow | undefined 
  * Without `--key` no column name confirms the header, so the first row below the titles is taken for it.
  * Returns undefined if there is no table of several columns, or if two columns have the same name.
  */
-export function tableKeyAdvice(layout: Layout, options: TableOptions & Advising): TableAdvice | undefined {
+export function tableKeyAdvice(
+  layout: Layout,
+  options: TableOptions & Advising & { readonly value?: string | undefined },
+): TableAdvice | undefined {
   const { topRows, heading } = layout;
   const rows = topRows.filter((row) => !isComment(row));
   const width = usualWidth(rows);
@@ -60,15 +65,28 @@ export function tableKeyAdvice(layout: Layout, options: TableOptions & Advising)
   const columns = names
     .slice(0, maxSampledColumns)
     .map((name, at) => ({ name, cells: data.filter(({ length }) => length > 1).map((row) => row[at] ?? undefined) }));
+  const best = bestKey(columns);
+  const keys = best === undefined ? filled : [best.name];
+  const isFound = header === undefined ? first === rows[0] : findsHeader(header, topRows, { ...options, key: keys[0] });
+  const top = header ?? first;
   const others: AddedOptions = {
-    ...(!isChosen && first !== rows[0] && { 'skip-lines': String(first.line - 1) }),
+    ...(!isChosen && !isFound && top.line > 1 && { 'skip-lines': String(top.line - 1) }),
     ...(isData && heading !== undefined && { 'no-header': true }),
     ...(isData && heading !== undefined && delimiter !== ',' && { delimiter: delimiter === '\t' ? 'tab' : delimiter }),
     // A key such as 2024 could also be the number of a column.
-    ...(header?.names.some((name) => /^\d+$/.test(name) || hasControls(name)) === true && {
-      header: true,
-      'skip-lines': String(header.line - 1),
-    }),
+    ...(header !== undefined &&
+      [...keys, options.value ?? ''].some((name) => /^\d+$/.test(name)) && {
+        header: true,
+        'skip-lines': String(header.line - 1),
+      }),
   };
-  return { header, text: keyAdvice(columns, 'column', options, others) };
+  const survey = new TableSurvey(
+    columns.map(({ name }, at) => ({ name, at })),
+    delimiter,
+    false,
+  );
+  for (const row of data) if (row.length > 1) survey.add(row, 0);
+  const typed = (options.types ?? options.value) === undefined && survey.typedColumns(names.indexOf(keys[0] ?? ''));
+  const offer = typed ? `\nTo query ${typed.names} as ${typed.what}, add ${typed.options}` : '';
+  return { header, text: `${keyAdvice(columns, 'column', options, others)}${offer}` };
 }

@@ -5,7 +5,7 @@
  * Invariant: a line that may be a data row is never skipped. Instead the import stops and names the option that
  * resolves the ambiguity.
  */
-import { highest, RingraftError } from '../../base/index.js';
+import { highest, isRingraftError, RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
 import type { RequestedTypes } from './column-types.js';
 import { atLine, quoted } from './record.js';
@@ -52,6 +52,8 @@ export type Layout = {
   readonly names: readonly string[];
   /** Whether `#` comments precede the table. Only then are comments recognized between its rows. */
   readonly hasComments: boolean;
+  /** Whether `--skip-lines` skipped a `#` comment. Later ones are then recognized if they cannot be rows. */
+  readonly hasSkippedComments: boolean;
   /** The first rows of the file, including titles, comments and the header. */
   readonly topRows: readonly TopRow[];
 };
@@ -92,7 +94,7 @@ export function hasWantedColumns(names: readonly string[], { key, value }: Wante
 
 /** Leaves the window at the first data row. Returns undefined if the file has no rows. */
 export async function readLayout(window: TextWindow, given: LayoutOptions): Promise<Layout | undefined> {
-  await skipLines(window, given.skipLines ?? 0);
+  const hasSkippedComments = await skipLines(window, given.skipLines ?? 0);
   await window.lookAhead(minTopLength);
   const [delimiterLine = '', told] = declaredDelimiter.exec(window.text.slice(window.at, window.at + 7)) ?? [];
   if (told !== undefined) window.consume({ next: window.at + delimiterLine.length, lines: 1 });
@@ -131,6 +133,7 @@ export async function readLayout(window: TextWindow, given: LayoutOptions): Prom
   const hasComments = rows.slice(0, above).some((row) => row.source.startsWith('#'));
   return {
     hasComments,
+    hasSkippedComments,
     delimiter: first.delimiter,
     heading: hasHeading ? first : undefined,
     delimiterLine,
@@ -139,7 +142,9 @@ export async function readLayout(window: TextWindow, given: LayoutOptions): Prom
   };
 }
 
-async function skipLines(window: TextWindow, count: number): Promise<void> {
+/** Returns whether one of the lines is a `#` comment. */
+async function skipLines(window: TextWindow, count: number): Promise<boolean> {
+  let hasComments = false;
   while (window.line <= count) {
     if (window.isLast && window.length === 0) {
       throw new RingraftError(
@@ -148,11 +153,13 @@ async function skipLines(window: TextWindow, count: number): Promise<void> {
       );
     }
     const line = window.length === 0 ? undefined : lineAt(window, window.at);
+    hasComments ||= window.text.startsWith('#', window.at);
     if (line !== undefined) window.consume(line);
     else if (window.length > maxHeadingLength)
       throw atLine(window.line, 'the line is too long for --skip-lines. Check that the file has line breaks');
     else await window.extend();
   }
+  return hasComments;
 }
 
 /** The first rows that are not blank. */
@@ -238,6 +245,16 @@ function headingAmong(rows: readonly TopRow[], options: LayoutOptions): TopRow {
   // A comment, a title or a data row can contain the wanted column names too. So if the first match cannot be the
   // header, prefer the likeliest row, provided that it also matches.
   return checked(matching.includes(likeliest) && !headsTable(first, rows) ? likeliest : first, rows);
+}
+
+/** Whether an import with these options takes `header` for the header. */
+export function findsHeader(header: TopRow, rows: readonly TopRow[], options: TableOptions & Wanted): boolean {
+  try {
+    return headingAmong(rows, { ...options, note: () => {} }) === header;
+  } catch (error) {
+    if (isRingraftError(error)) return false;
+    throw error;
+  }
 }
 
 /**

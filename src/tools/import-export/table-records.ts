@@ -2,7 +2,7 @@
  * Reads records from CSV, TSV and other delimited text.
  *
  * Invariant: every non-blank line below the header belongs to one record, good or bad, or is counted as a comment, a
- * repeated header or a line of empty cells.
+ * footer, a repeated header or a line of empty cells.
  */
 import { isRingraftError, type RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
@@ -136,9 +136,11 @@ class TableReader {
         const row = window.length === 0 ? undefined : rowAt(window, window.at, this.dialect);
         // The rows of a group are slices of the window's text and keep it in memory, so the group is yielded before
         // more is read.
-        const readsOn = row === undefined || row.fault !== undefined || this.needsEvidence(row);
+        const needsText =
+          row === undefined ? window.length <= maxWindowLength : this.nonRows.needsTextBelow(row, window);
+        const readsOn = needsText || row === undefined || row.fault !== undefined || this.needsEvidence(row);
         if (readsOn || group.length >= maxGroupRows) yield group.splice(0);
-        if (row === undefined && window.length <= maxWindowLength) await window.extend();
+        if (needsText) await window.extend();
         else if (row === undefined || row.fault !== undefined) group.push(...(await this.badRow(row)));
         else if (readsOn) yield* this.examineQuoting();
         else this.take(row, group);
@@ -180,6 +182,12 @@ class TableReader {
       this.options.onLeftOut?.(isComment ? 'comment' : 'repeated heading', 1);
       return;
     }
+    // In a file of keys and values, `total` is a key like any other.
+    const mayHaveTotals = this.options.key !== undefined && !columns.isExport;
+    if (mayHaveTotals && this.nonRows.skipsTotal(source, row.cells, line, window, this.dialect)) {
+      this.options.onLeftOut?.('footer', 1);
+      return;
+    }
     // Refuse a row that looks like a web page, except in an export: that may have any key, and its `end` marker shows
     // whether it is complete.
     if (columns.keyAt === 0 && !columns.isExport && isWholeWebPage(source)) throw webPageAt(line);
@@ -201,8 +209,10 @@ class TableReader {
       if (isWebPage(source)) throw webPageAt(line);
       const bad = badRecord(line, source, error);
       const advice = bad.error.fields.option === 'key' ? '' : this.nonRows.adviceFor(source, row.cells, line, window);
-      if (this.nonRows.isComment(source, row.cells, false)) this.options.onLeftOut?.('comment', 1);
-      else group.push(advice === '' ? bad : { ...bad, error: withAdvice(bad.error, advice) });
+      if (this.nonRows.isComment(source, row.cells, false)) {
+        this.nonRows.onComment(line, row.lines);
+        this.options.onLeftOut?.('comment', 1);
+      } else group.push(advice === '' ? bad : { ...bad, error: withAdvice(bad.error, advice) });
     }
   }
 
@@ -289,7 +299,7 @@ class TableReader {
     if (extent === undefined || extent.end - window.at > maxSourceLength) throw tooLong(line);
     const source = window.text.slice(window.at, extent.end);
     window.consume(extent);
-    if (extent.lines === 1 && this.nonRows.isComment(source, [], true)) {
+    if (extent.lines === 1 && source.startsWith('# ') && this.nonRows.isComment(source, [], false)) {
       this.options.onLeftOut?.('comment', 1);
       return [];
     }

@@ -89,8 +89,17 @@ export class TableSurvey {
     ];
   }
 
-  /** The note of an import without `--types`. Numbers in the key column alone are not worth one. */
+  /** The note of an import without `--types`. */
   noteOfText(keyAt: number): string | undefined {
+    const typed = this.typedColumns(keyAt);
+    if (typed === undefined) return undefined;
+    const { what, names, options } = typed;
+    const fix = `To query them as ${what}, import with ${options}`;
+    return `the ${what} in ${names} are stored as text, and an index compares them as text. ${fix}`;
+  }
+
+  /** The columns that `--types` would change, and the options that do so. The key column alone is not worth them. */
+  typedColumns(keyAt: number): Readonly<Record<'what' | 'names' | 'options', string>> | undefined {
     const isTyped = (column: Surveyed): boolean => column.survey.typeWithNulls !== 'string' || needsComma(column);
     const columns = this.columns.filter((column) => column.at !== keyAt && isTyped(column));
     if (columns.length === 0) return undefined;
@@ -102,7 +111,6 @@ export class TableSurvey {
       return type === typeWithNulls ? [] : [typeItem(column, typeWithNulls)];
     });
     const options = `--types ${shellWord(['auto', ...named].join())}${columns.some(needsComma) ? ' --decimal-comma' : ''}`;
-    const fix = `To query them as ${what}, import with ${options}`;
-    return `the ${what} in ${namesOf(columns)} are stored as text, and an index compares them as text. ${fix}`;
+    return { what, names: namesOf(columns), options };
   }
 }

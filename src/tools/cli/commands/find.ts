@@ -1,5 +1,5 @@
 /** kvctl find: queries a secondary index. */
-import { RingraftError } from '../../../base/index.js';
+import { hasCode, RingraftError } from '../../../base/index.js';
 import { parseCount, shellWord } from '../../../base/text/index.js';
 import type { FindOptions, FoundItem, KeyClient } from '../../../client/core/index.js';
 import { type IndexSelection, parseCondition, type Where } from '../../../protocol/indexes/index.js';
@@ -7,14 +7,17 @@ import { exitCodes, JoinedWrites, json, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { parserRules } from '../frame/yargs.js';
+import { bucketFacts } from '../parts/bucket-facts.js';
 import { prefixOption } from '../parts/prefix.js';
 import { availableOption, scanLevel } from '../parts/scan-level.js';
 import { itemPrinter } from '../parts/scan-output.js';
 import { warnOfTextInIndex } from '../parts/text-numbers.js';
 import { advisedRead } from '../parts/without-majority.js';
 
+type Query = { readonly where: Where; readonly asked: IndexSelection };
+
 /** Parses the conditions. All must refer to the same index, because the results come in that index's order. */
-function whereOf(context: Context, args: Arguments): { readonly where: Where; readonly asked: IndexSelection } {
+function whereOf(context: Context, args: Arguments): Query {
   const parsed = texts(args, 'conditions').map((text) => parseCondition(text, (message) => context.warn(message)));
   const [first, ...others] = parsed as [IndexSelection, ...IndexSelection[]];
   const other = others.find(({ index }) => index !== first.index);
@@ -83,40 +86,57 @@ export const find: Command = advisedRead({
       .example('$0 find -b scores points --reverse --rank anna', 'the number of players ahead of anna'),
   typedOnly: ['after', 'count', 'prefix', 'rank'],
   async run(context, args) {
-    const { where, asked } = whereOf(context, args);
-    const options = optionsOf(context, args);
-    const rankOf = optionalText(args, 'rank');
-    if (flag(args, 'count') && rankOf !== undefined) {
-      context.warn('--rank has no effect with --count');
-    }
-    const client = await context.connectKeys();
-    // Later pages do not repeat the warning, and a count of the whole index does not depend on types.
-    const isChecked =
-      options.after === undefined && !(flag(args, 'count') && Object.keys(asked.conditions).length === 0);
-    const sampling = { ...scanLevel(context, args), ...(options.prefix && { prefix: options.prefix }) };
-    const warnOfText = async (): Promise<void> => {
-      if (isChecked && !context.signal.aborted) await warnOfTextInIndex(context, asked, sampling);
-    };
-    if (flag(args, 'count') || rankOf !== undefined) {
-      const code = await (rankOf === undefined || flag(args, 'count')
-        ? printCount(context, await client.findCount(context.args.bucket, where, options))
-        : printRank(context, client, where, rankOf, options));
-      await warnOfText();
-      return code;
-    }
-    let more: string | undefined;
-    const onMore = (after: string): void => {
-      more = after;
-    };
-    const items = client.find(context.args.bucket, where, { ...options, onMore });
-    const count = await printItems(context, items, flag(args, 'keysOnly'));
-    const { err, signal } = context.io;
-    if (more !== undefined) err.write(`there are more: --after ${shellWord(more)}\n`);
-    if (count === 0 && context.args.output !== 'json') err.write(`nothing found${hintFor(asked)}\n`);
-    await warnOfText();
-    return signal.aborted ? exitCodes.interrupted : exitCodes.ok;
+    const query = whereOf(context, args);
+    return runQuery(context, args, query).catch(async (error: unknown) => {
+      throw await withIndexAdvice(context, args, query.asked.index, error);
+    });
   },
 });
+
+/** Adds the command that creates the index, if the error is that the bucket lacks it. */
+async function withIndexAdvice(context: Context, args: Arguments, index: string, error: unknown): Promise<unknown> {
+  if (!hasCode(error, ['NOT_FOUND']) || !/^[a-z_][\w-]{0,62}$/i.test(index)) return error;
+  const prefix = context.key(optionalText(args, 'prefix') ?? '');
+  const facts = await bucketFacts(context, context.args.bucket, prefix).catch(() => undefined);
+  const bucket = facts?.bucket;
+  if (bucket === undefined || bucket.indexes?.some(({ name }) => name === index)) return error;
+  const command = `kvctl bucket index ${[bucket.name, index, `$.${index}`].map(shellWord).join(' ')}`;
+  const { code, message, happened, fields } = error;
+  return new RingraftError(code, `${message}. To create it, run:\n  ${command}`, { happened, fields, cause: error });
+}
+
+async function runQuery(context: Context, args: Arguments, { where, asked }: Query): Promise<number> {
+  const options = optionsOf(context, args);
+  const rankOf = optionalText(args, 'rank');
+  if (flag(args, 'count') && rankOf !== undefined) {
+    context.warn('--rank has no effect with --count');
+  }
+  const client = await context.connectKeys();
+  // Later pages do not repeat the warning, and a count of the whole index does not depend on types.
+  const isChecked = options.after === undefined && !(flag(args, 'count') && Object.keys(asked.conditions).length === 0);
+  const sampling = { ...scanLevel(context, args), ...(options.prefix && { prefix: options.prefix }) };
+  const warnOfText = async (): Promise<void> => {
+    if (isChecked && !context.signal.aborted) await warnOfTextInIndex(context, asked, sampling);
+  };
+  if (flag(args, 'count') || rankOf !== undefined) {
+    const code = await (rankOf === undefined || flag(args, 'count')
+      ? printCount(context, await client.findCount(context.args.bucket, where, options))
+      : printRank(context, client, where, rankOf, options));
+    await warnOfText();
+    return code;
+  }
+  let more: string | undefined;
+  const onMore = (after: string): void => {
+    more = after;
+  };
+  const items = client.find(context.args.bucket, where, { ...options, onMore });
+  const count = await printItems(context, items, flag(args, 'keysOnly'));
+  const { err, signal } = context.io;
+  if (more !== undefined) err.write(`there are more: --after ${shellWord(more)}\n`);
+  if (count === 0 && context.args.output !== 'json') err.write(`nothing found${hintFor(asked)}\n`);
+  await warnOfText();
+  return signal.aborted ? exitCodes.interrupted : exitCodes.ok;
+}
 
 /** The hint for an empty result: the stored field may be a string such as "18", which does not equal the number 18. */
 function hintFor({ index, conditions: { eq } }: IndexSelection): string {

@@ -40,7 +40,7 @@ import { exitCodes, inLines, json, type Progress, startProgress, write } from '.
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { namesOtherBucket } from '../parts/bucket-as-file.js';
-import { importCommandLine } from '../parts/import-command-line.js';
+import { deletionAdvice, importCommandLine, maxKeysToDelete } from '../parts/import-command-line.js';
 import { findTarget, Preview, Refusals } from '../parts/import-dry-run.js';
 import { withImportOptions } from '../parts/import-options.js';
 import { refuseUrls } from '../parts/local-file.js';
@@ -118,6 +118,8 @@ type Work = ImportReport & {
   readonly aside: RejectsFile | undefined;
   /** Counts distinct keys. The key of every write is added to it. */
   readonly keys: DistinctKeys;
+  /** The first keys that were written, if the file may be misread. */
+  readonly firstKeys: Buffer[];
 };
 
 function importOptions(context: Context, args: Arguments, { notes, account }: ImportReport): ImportOptions {
@@ -223,7 +225,7 @@ async function importAll(
   let code: number | undefined;
   try {
     const all = whole(aside?.paced(opened.records) ?? opened.records, (text) => report.notes.push(text));
-    const work = { ...report, opened, records: chosen(all, choice, report.account), aside, keys };
+    const work = { ...report, opened, records: chosen(all, choice, report.account), aside, keys, firstKeys: [] };
     code = flag(args, 'dryRun')
       ? await dryRun(context, args, work, progress)
       : await store(context, args, work, progress);
@@ -271,13 +273,16 @@ function uniqueValuesIn(bucket: MapBucket | undefined): ((record: ImportedRecord
 }
 
 /** The options that an import and its dry run share. */
-function storeOptions(context: Context, args: Arguments, { keys }: Work, bucket: MapBucket | undefined): StoreOptions {
+function storeOptions(context: Context, args: Arguments, work: Work, bucket: MapBucket | undefined): StoreOptions {
   const merge = bucket?.merging?.kind;
   return {
     timeoutMs: Math.max(context.timeoutMs, 30_000),
     signal: context.signal,
     onStored: (stored) => {
-      for (const { key } of stored) keys.add(key);
+      for (const { key } of stored) {
+        work.keys.add(key);
+        if (work.opened.mayBeMisread && work.firstKeys.length < maxKeysToDelete) work.firstKeys.push(key);
+      }
     },
     ifAbsent: flag(args, 'ifAbsent'),
     merge: mergedKinds.find((kind) => kind === merge),
@@ -307,6 +312,7 @@ async function store(context: Context, args: Arguments, work: Work, progress: Pr
   const { stored, present, expired } = balance;
   const hasEffect = stored > 0 || done.hasUnknownWrites;
   if (hasEffect) work.onEffect();
+  if (work.firstKeys.length > 0) work.notes.push(deletionAdvice(context, args, work.firstKeys, stored));
   const advice = hasEffect ? resumeAdvice(stored, done, balance.putAside > 0) : 'nothing was stored';
   if (done.failure !== undefined) {
     io.err.write(balance.read === 0 ? `${advice}\n` : `${balanceText(balance)}\n${advice}\n`);

@@ -9,6 +9,7 @@ import {
   type ImportedRecord,
   isBad,
 } from '../../import-export/index.js';
+import { inOneLine } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import { bucketFacts } from './bucket-facts.js';
 import { keyFields, valueFields } from './key-options.js';
@@ -42,11 +43,18 @@ export async function findTarget(context: Context, key: () => Promise<Buffer | u
 
 const maxShownRecords = 3;
 const maxShownText = 60;
+const maxShownJson = 500;
 const maxShownRefusals = 10;
 
 function shown(text: string): string {
   const written = JSON.stringify(text);
   return written.length > maxShownText ? `${written.slice(0, maxShownText)}...` : written;
+}
+
+/** A JSON object or list is not quoted, so that the types of its fields can be seen. */
+function shownValue(text: string): string {
+  if (!/^[{[]/.test(text) || !/[}\]]$/.test(text)) return shown(text);
+  return inOneLine(text.length > maxShownJson ? `${text.slice(0, maxShownJson)}...` : text);
 }
 
 /** Counts the records that could be read, and keeps the first ones. */
@@ -74,7 +82,7 @@ export class Preview {
 
   text(context: Context): string {
     const lines = this.first.map(
-      ({ key, value }) => `  ${shown(context.keyText(key))} = ${shown(context.valueText(value))}`,
+      ({ key, value }) => `  ${shown(context.keyText(key))} = ${shownValue(context.valueText(value))}`,
     );
     return `${counted(this.count, 'record')}, ${formatBytes(this.bytes)}\n${lines.join('\n')}\n`;
   }
@@ -107,7 +115,7 @@ export class Refusals {
       // The command's error repeats the first reason, with its command.
       ...this.first.map(({ error }, at) =>
         at === 0 && error === this.firstOr(failure)
-          ? error.message.replace(/:\n {2}kvctl .*$/, ' the command below')
+          ? error.message.replace(/:\n {2}kvctl .*$/s, ' the command below')
           : error.message,
       ),
       ...(more === 0 ? [] : [`and ${formatCount(more)} more`]),

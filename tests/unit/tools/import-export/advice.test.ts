@@ -103,8 +103,9 @@ test('a footer is named, and --to-line skips it', async (t) => {
   for (const [footer, code] of [
     ['(2 rows)\n', 2],
     [',,3\n', 2],
-    ['Total,,3\n', 0],
+    ['Total,z,3\n', 0],
     ['Total,,3\nPrinted today\n', 2],
+    ['Total,,3\nPrinted today, by Anna\n', 0],
     ['\nAll figures are estimates,,\n', 0],
   ] as const) {
     const text = `id,name,n\na,x,1\nb,y,2\n${footer}`;

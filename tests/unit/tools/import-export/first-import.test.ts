@@ -1,0 +1,118 @@
+/** Goal: a first import of an everyday file, with titles, comments, totals or an API's wrapper, ends with the right keys. */
+import { execFileSync } from 'node:child_process';
+import test from '#ava';
+import { FakeClient, kvctl } from '../../../support/fake-client.js';
+import { imported } from '../../../support/imported.js';
+
+const products = `Product catalogue, December 2026
+# exported from the ERP
+# prices in EUR
+sku,id,name,price,in_stock
+007,9007199254740993123,"Martini glass, tall",19.99,true
+# discontinued below
+010,9007199254740993125,Teapot,20,TRUE
+Total,,,39.99,
+`;
+
+async function run(text: string, args = '') {
+  const result = await imported(text, args.split(' ').filter(Boolean));
+  return { ...result, keys: Object.keys(result.stored) };
+}
+
+test('a suggested command has only the options that the file needs, and imports all of it', async (t) => {
+  for (const [text, options, keys] of [
+    [products, '--key sku', ['007', '010']],
+    ['land,2023,2024\na,1,2\nb,3,4\n', '--key land', ['a', 'b']],
+    ['Zones\n#zone\tn\na\t1\nb\t1\n', "--key '#zone'", ['a', 'b']],
+    [`${'Title\n'.repeat(11)}# c\nid,n\n# d\n${'a,1\n'.repeat(12)}`, '--skip-lines 12 --key COLUMN', ['a']],
+  ] as const) {
+    t.is(/kvctl import --output json (.*)/.exec((await run(text)).err)?.[1], options);
+    t.like(await run(text, options.replaceAll("'", '').replace('COLUMN', 'id')), { code: 0, keys });
+  }
+});
+
+test('the line below a suggested command offers --types auto for columns of numbers', async (t) => {
+  const offer = 'To query columns "price", "in_stock" as numbers and booleans, add --types auto';
+  t.regex((await run(products)).err, new RegExp(` --key sku\n${offer}\n`));
+  t.notRegex((await run(products, '--types auto')).err, /add --types/);
+  t.notRegex((await run('id,name\n1,a\n2,b\n')).err, /--types/);
+});
+
+test('with --skip-lines, comments are skipped if they cannot be rows', async (t) => {
+  const text = '# c\nid,n\na,1\n# one\n# a, b, c\n# x,"open\n# b,2\n';
+  t.like(await run(text, '--key id --skip-lines 1'), {
+    keys: ['a', '# b'],
+    summary: { leftOut: { comment: 3 } },
+  });
+});
+
+const table = 'id,name,n\na,x,1\nb,y,2\n';
+
+test('totals that leave a column empty are skipped, unless --to-line includes them', async (t) => {
+  for (const [footer, rows] of [
+    ['Total,,3', 1],
+    ['\n,Sum:,3\n\n,,\n', 1],
+    ['Subtotal,,3\nGrand total,,3\n', 2],
+  ] as const) {
+    for (const args of ['', '--types auto', '--dry-run']) {
+      const { summary } = await run(`${table}${footer}`, `--key id ${args}`);
+      t.like(summary, { read: 2 + rows, stored: 2, leftOut: { footer: rows } }, `${footer} ${args}`);
+    }
+  }
+  const text = `${table}Total,,3\n`;
+  t.regex(
+    (await run(text, '--key id')).err,
+    /^skipped "Total,,3" in line 4 as a footer\. To import it, add --to-line 4$/m,
+  );
+  t.deepEqual((await run(text, '--key id --to-line 4')).keys, ['a', 'b', 'Total']);
+});
+
+test('whether a total is skipped does not depend on where a chunk of the input ends', async (t) => {
+  const top = `id,name,n\n${'a,x,1\n'.repeat(20_000)}Total,,3\n`;
+  for (const [rest, keys] of [
+    ['\n', ['a']],
+    ['b,y,2\n', ['a', 'Total', 'b']],
+  ] as const) {
+    const client = new FakeClient();
+    await kvctl(['import', '--key', 'id'], { client, input: [Buffer.from(top), Buffer.from(rest)] });
+    t.deepEqual([...client.entries.keys()], [...keys]);
+  }
+});
+
+test('a total that may be data is imported with a warning', async (t) => {
+  for (const text of [
+    `${table}total,z,3\n`,
+    `${table}c,,1\ntotal,,3\n`,
+    `${table}total,,3\nc,,1\n`,
+    `${table}total,,\n`,
+  ]) {
+    const { keys, err } = await run(text, '--key id');
+    t.true(keys.includes('total'), text);
+    t.regex(err, /^warning: read "total,.* as data\. If that is a footer/m);
+  }
+  t.deepEqual((await run('key,value,ttl\na,1,1h\ntotal,3,\n')).keys, ['a', 'total']);
+});
+
+test('an API response that is stored field by field gets a warning, and a command that deletes what was stored', async (t) => {
+  const input = [Buffer.from('{"status":"ok","it\'s":{"page":1},"errors":[],"data":[{"id":1},{"id":2}]}')];
+  const client = new FakeClient();
+  await client.put('shop', '-errors', 'mine');
+  const args = ['import', '-b', 'shop', '--cluster', 'c', '--add-prefix=-', '--if-absent'];
+  t.notRegex((await kvctl([...args, '--dry-run'], { client, input })).err, /kvctl del/);
+  const { code, err } = await kvctl(args, { client, input });
+  t.is(code, 0);
+  t.regex(err, /^warning: without --key, .* the list "data" is stored inside one value.*\n.* --rows data --key id\n/m);
+  const [, command] = /^To delete the 3 keys that this import stored, run:\n {2}kvctl (.*)$/m.exec(err) ?? [];
+  t.regex(command ?? err, /^del -b shop --cluster c -- /);
+  const words = execFileSync('sh', ['-c', `printf '%s\\0' ${command}`], { encoding: 'utf8' }).split('\0');
+  t.is((await kvctl(words.slice(0, -1), { client })).code, 0);
+  t.deepEqual([...client.entries.keys()], ['-errors']);
+});
+
+test('the preview of a dry run shows the types in a row', async (t) => {
+  const preview = async (...args: string[]) =>
+    (await kvctl(['import', '--key', 'sku', '--dry-run', ...args], { input: [Buffer.from(products)] })).out.toString();
+  const start = '  "007" = {"sku":"007","id":"9007199254740993123","name":"Martini glass, tall",';
+  t.is((await preview()).split('\n')[1], `${start}"price":"19.99","in_stock":"true"}`);
+  t.is((await preview('--types', 'auto')).split('\n')[1], `${start}"price":19.99,"in_stock":true}`);
+});

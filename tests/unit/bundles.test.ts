@@ -24,7 +24,9 @@ function importsOf(path: string): Imports {
   const eager = of(/(?:^|[;}])(?:import|(?:import|export)\b[\w$\s{},*]*\bfrom)\s*"([^"]+)"/gm);
   // The launcher of kvctl names its CommonJS bundle by a URL. A message of the AWS SDK quotes a `require` in brackets.
   const late = of(
-    path.endsWith('.cjs') ? /(?<!\[)\brequire\(\s*"([^"]+)"\s*\)/g : /\b(?:import|new URL)\(\s*"([^"]+)"\s*(?:\)|,\s*import)/g,
+    path.endsWith('.cjs')
+      ? /(?<!\[)\brequire\(\s*"([^"]+)"\s*\)/g
+      : /\b(?:import|new URL)\(\s*"([^"]+)"\s*(?:\)|,\s*import)/g,
   );
   return { eager, late };
 }

@@ -92,7 +92,7 @@ function check({ nodes, control }: FaultTarget, spec: FaultSpec): void {
     }
   }
   if (control === undefined && needsTopology(spec)) {
-    const how = 'Start one with `kvctl up --topology clustered`';
+    const how = "In the cluster's directory, run `kvctl down` and `kvctl up --topology clustered`";
     throw new RingraftError('BAD_REQUEST', `${spec.kind} requires a cluster with a nats-server for each node. ${how}`);
   }
 }

@@ -148,21 +148,21 @@ export class DryRunClient implements ImportClient {
 
   /** When the memory is used up, ends the checks that need all earlier rows: they would refuse valid ones. */
   private reserveMemory(writes: readonly Write[]): void {
-    const { remembered, indexes, quota } = this;
+    const { indexes, quota } = this;
     const checks = [
       ...(indexes.length > 0 ? ['unique indexes'] : []),
       ...(quota === undefined ? [] : ['the quota']),
       ...(writes[0]?.ifAbsent ? ['repeated keys'] : []),
     ];
     if (checks.length === 0 || this.isMemoryFull) return;
-    if (remembered.bytes > maxRememberedBytes) {
-      this.unchecked.add(`${checks.join(' and ')} beyond the first ${counted(remembered.rows, 'row')}`);
+    if (this.remembered.bytes > maxRememberedBytes) {
+      this.unchecked.add(`${checks.join(' and ')} beyond the first ${counted(this.remembered.rows, 'row')}`);
       [this.isMemoryFull, this.indexes, this.quota] = [true, [], undefined];
       return;
     }
-    remembered.rows += writes.length;
+    this.remembered.rows += writes.length;
     for (const pair of writes.map(pairOf)) {
-      remembered.bytes += indexes.reduce((sum, index) => sum + index.memoryFor(pair), memoryOf(pair.key.length));
+      this.remembered.bytes += indexes.reduce((sum, index) => sum + index.memoryFor(pair), memoryOf(pair.key.length));
     }
   }
 

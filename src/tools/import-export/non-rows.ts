@@ -116,14 +116,14 @@ export class NonRows {
   }
 
   notes(): readonly string[] {
-    const { footerLike: footer, longComment } = this;
+    const { footerLike: footer } = this;
     const notes = [...this.commentLike].map(([mark, { count, text, line }]) => {
       const rows = `${counted(count, 'line')} beginning with ${mark} as data, such as ${text} in line ${line}`;
       return `read ${rows}. To skip such lines as comments, import with ${commentOption(mark)}`;
     });
-    if (longComment !== undefined) {
+    if (this.longComment !== undefined) {
       const fix = "To skip only the lines that begin with #, import with --comment '#'";
-      notes.push(`skipped ${longComment} as one comment, because one cell spans them. ${fix}`);
+      notes.push(`skipped ${this.longComment} as one comment, because one cell spans them. ${fix}`);
     }
     for (const { text, line, lastLine } of this.skippedTotals) {
       notes.push(`skipped ${text} in line ${line} as a footer. To import it, add --to-line ${lastLine}`);

@@ -4,7 +4,7 @@
  * Invariant: every non-blank line below the header belongs to one record, good or bad, or is counted as a comment, a
  * footer, a repeated header or a line of empty cells.
  */
-import { isRingraftError, type RingraftError } from '../../base/index.js';
+import { append, isRingraftError, type RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
 import { isWebPage, isWholeWebPage } from './input.js';
 import { NonRows } from './non-rows.js';
@@ -141,7 +141,7 @@ class TableReader {
         const readsOn = needsText || row === undefined || row.fault !== undefined || this.needsEvidence(row);
         if (readsOn || group.length >= maxGroupRows) yield group.splice(0);
         if (needsText) await window.extend();
-        else if (row === undefined || row.fault !== undefined) group.push(...(await this.badRow(row)));
+        else if (row === undefined || row.fault !== undefined) append(group, await this.badRow(row));
         else if (readsOn) yield* this.examineQuoting();
         else this.take(row, group);
       }

@@ -3,9 +3,9 @@
 import { isRingraftError } from '../../../base/index.js';
 import { formatAge } from '../../../base/text/index.js';
 import { type KeyClient, withLifetimes } from '../../../client/core/index.js';
-import type { Context } from '../frame/context.js';
 import { exitCodes, inOneLine, json, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
 import {
   factFields,
   keyFields,

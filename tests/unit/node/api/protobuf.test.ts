@@ -95,7 +95,11 @@ test('protobuf: inapplicable fields, and fields of an unknown number or the wron
   const { ask, cluster } = await startServiceFixture();
   const valid = Buffer.from(KvRequest.encode({ key: Buffer.from('k'), value: Buffer.from('v') }).finish());
   const wrong: [what: string, body: Buffer, message: RegExp][] = [
-    ['a field of another operation', Buffer.concat([valid, Buffer.from([0x20, 0x02])]), /field by does not apply to this operation/],
+    [
+      'a field of another operation',
+      Buffer.concat([valid, Buffer.from([0x20, 0x02])]),
+      /field by does not apply to this operation/,
+    ],
     ['an unknown number', Buffer.concat([valid, Buffer.from([0xf8, 0x01, 0x01])]), /unknown number/],
     ['another type', Buffer.concat([valid, Buffer.from([0x32, 0x00])]), /the wrong type/],
     ['cut off', valid.subarray(0, valid.length - 1), /not a valid protobuf KvRequest/],

@@ -16,7 +16,7 @@ export const probe: Command = {
     if (ground.control === undefined) {
       throw new RingraftError(
         'BAD_REQUEST',
-        'probe requires a nats-server for each node. Start such a cluster with `kvctl up --topology clustered`',
+        "probe requires a nats-server for each node. In the cluster's directory, run `kvctl down` and `kvctl up --topology clustered`",
       );
     }
     const reaches = await ground.control.probe(probeMs);

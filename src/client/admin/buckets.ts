@@ -24,7 +24,7 @@ export async function runBucketCommand(
   if ('bucket' in answer) return { bucket: wholeBucket(answer.bucket), epoch: answer.epoch };
   throw new RingraftError(
     'BAD_REQUEST',
-    'unexpected response from the manager; check that the client and the nodes run compatible releases',
+    'unexpected response from the manager, probably a bug: please report it. If this was a change, `kvctl cluster history` shows whether it took effect',
   );
 }
 

@@ -6,7 +6,7 @@ import type { RingraftClient } from '../core/index.js';
 const unexpected = (): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
-    'unexpected response from the manager; check that the client and the nodes run compatible releases',
+    'unexpected response from the manager, probably a bug: please report it. If this was a change, `kvctl cluster history` shows whether it took effect',
   );
 
 export async function fetchView(client: RingraftClient, timeoutMs: number): Promise<ClusterView> {

@@ -91,8 +91,13 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
     const message = `the node responded with the unknown code ${result.code}; upgrade the client`;
     return new RingraftError('BAD_REQUEST', message, { happened: pending.isWrite ? 'unknown' : 'no' });
   }
-  const earlier = mayHave && !result.maybeHappened ? ', but an earlier attempt got no response' : '';
-  return new RingraftError(code, (result.message || `the node responded with ${code}`) + earlier, { happened });
+  const reason = result.message || `the node responded with ${code}`;
+  if (!mayHave || result.maybeHappened) return new RingraftError(code, reason, { happened });
+  // What the node says about the outcome holds only for the retry.
+  const refusal = reason.replace(/^nothing was written: /, '');
+  return new RingraftError(code, `an earlier attempt got no response, and the retry was refused: ${refusal}`, {
+    happened,
+  });
 }
 
 /** The error at the deadline, by the last refusal. */

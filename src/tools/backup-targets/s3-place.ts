@@ -54,7 +54,7 @@ export function s3PlaceIn(url: string, env: NodeJS.ProcessEnv): S3Place {
   if (!/^[a-z0-9][a-z0-9.-]+$/i.test(bucket)) {
     throw new RingraftError(
       'CONFIG',
-      `invalid S3 bucket name ${JSON.stringify(bucket)} in ${url}. Use s3://BUCKET or s3://BUCKET/FOLDER, where BUCKET has at least two letters, digits, dots or hyphens, and begins with a letter or digit`,
+      `invalid S3 bucket name ${JSON.stringify(bucket)} in ${url}. Use s3://BUCKET or s3://BUCKET/FOLDER, where BUCKET has at least two characters, only letters, digits, dots and hyphens, and begins with a letter or digit`,
     );
   }
   const variable = env.AWS_ENDPOINT_URL_S3 ? 'AWS_ENDPOINT_URL_S3' : 'AWS_ENDPOINT_URL';

@@ -4,7 +4,7 @@ import { manifestIn } from '../../../../src/tools/backup/manifest.js';
 import { s3PlaceIn } from '../../../../src/tools/backup-targets/s3-place.js';
 
 test('an invalid S3 bucket name is named, with the rule that it breaks', (t) => {
-  const message = /^invalid S3 bucket name "b" in s3:\/\/b\/x\. .* BUCKET has at least two letters/;
+  const message = /^invalid S3 bucket name "b" in s3:\/\/b\/x\. .* BUCKET has at least two characters, only letters/;
   t.throws(() => s3PlaceIn('s3://b/x', {}), { code: 'CONFIG', message });
   t.is(s3PlaceIn('s3://bb/x', {}).bucket, 'bb');
 });

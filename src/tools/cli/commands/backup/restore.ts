@@ -58,7 +58,8 @@ async function restoreClusterSettings(context: Context, kept: Manifest['settings
     return kept === undefined ? {} : await restoreSettings(await context.connect(), kept);
   } catch (cause) {
     if (!isRingraftError(cause)) throw cause;
-    const message = `all buckets were restored, but the cluster settings may not have been: ${cause.message}. Check them with \`kvctl cluster status\`, and correct them with \`kvctl cluster set\``;
+    const next = `Do not restore again. Compare \`kvctl cluster settings\` with those of the backup, and correct them with \`kvctl cluster set\`. The backup has ${settingsLine(kept ?? {})}`;
+    const message = `all buckets were restored, but the cluster settings may not have been: ${cause.message}. ${next}`;
     throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
   }
 }

@@ -8,7 +8,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t from '#tap';
 import { findNatsServer, startDetached, systemProcesses } from '../../src/tools/local-cluster/index.js';
-import { kvdPath } from '../support/cluster.js';
+import { kvctlPath, kvdPath, runProgram } from '../support/cluster.js';
 import { inProject, small } from '../support/local-project.js';
 import { until } from '../support/until.js';
 
@@ -48,7 +48,7 @@ t.test("the file of a stopped cluster selects programs that were started by hand
   }),
 );
 
-t.test("in a subdirectory, advice and --foreground apply to the parent's cluster", (t) =>
+t.test("in a subdirectory, advice applies to the parent's cluster, and --foreground does not", (t) =>
   inProject(async ({ cwd, kvctl, kvctlIn, defaultPort }) => {
     mkdirSync(join(cwd, 'src'));
     const below = kvctlIn('src');
@@ -64,8 +64,10 @@ t.test("in a subdirectory, advice and --foreground apply to the parent's cluster
     const file = join(cwd, 'cluster.config.json');
     writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), shards: 2 }));
     t.match(await failureOf(below('up')), `use \`cd ${cwd} && kvctl up --fresh\``);
-    t.match(await failureOf(below('up', '--foreground')), 'conflicts with the existing local cluster');
     t.notOk(existsSync(join(cwd, 'src', '.ringraft')));
+    // Without a nats-server, the command ends once it has chosen the cluster.
+    const options = { cwd: join(cwd, 'src'), env: { NATS_SERVER: join(cwd, 'missing') } };
+    t.match(await runProgram(kvctlPath, ['up', '--foreground'], options), { stderr: /this starts a separate cluster/ });
   }),
 );
 

@@ -16,6 +16,8 @@ function adviceFor(error: unknown): string | undefined {
   const { code, path, syscall } = (error ?? {}) as NodeJS.ErrnoException;
   if (code === 'EACCES' && path !== undefined) return accessAdvice;
   if (isDiskFullError(error)) return diskFullAdvice;
+  // A failed write has the code CORRUPT, but its cause may be a limit or a read-only mount.
+  if (isRingraftError(error) && error.fields.isWriteFailure === true) return adviceFor(error.cause) ?? systemAdvice;
   if (isRingraftError(error, 'CORRUPT')) return error.fields.hasAdvice === true ? undefined : damageAdvice;
   if (isEngineDamage(error) || code === 'EIO') return damageAdvice;
   return syscall === undefined ? undefined : systemAdvice;

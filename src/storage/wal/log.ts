@@ -238,6 +238,7 @@ class SegmentedWal implements Wal {
     const error = new RingraftError('CORRUPT', `the write-ahead log failed: ${messageOf(cause)}`, {
       cause,
       happened: 'unknown',
+      fields: { isWriteFailure: true },
     });
     this.poison = error;
     const waiting = [...callbacks, ...this.callbacks];

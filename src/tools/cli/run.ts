@@ -166,7 +166,10 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     const typed = typedOptions(parser, visible);
     refuseLostValues(parser, typed, raw);
     if (takesData)
-      refuseSentenceAsOption(visible, path.at(-1)?.takes.includes('value') === true && args.value === undefined);
+      refuseSentenceAsOption(
+        visible,
+        path.at(-1)?.takes.includes('value') === true && (args.value ?? args.fromFile) === undefined,
+      );
     const typedNames = typed.map(({ name }) => name);
     const context = new Context(io, { ...(args as unknown as GlobalArguments), typedNames }, dependencies);
     for (const name of overriddenSelectors(typed))

@@ -7,7 +7,8 @@
  * 2. Every record before the line `allBefore` was stored, left out on purpose, or put aside in the rejects file.
  * 3. Unless the import stops early, every record is counted once in `Stored` or passed to `putAside`.
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
- * 5. A record is not refused for a unique value that an earlier write frees.
+ * 5. A record is not refused for a unique value that an earlier write frees. A record that a later one of its
+ *    batch replaces is not written, and frees nothing.
  */
 import { isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../../base/index.js';
 import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
@@ -320,7 +321,10 @@ class Importer {
     await Promise.all(earlier.map(({ done }) => done));
     await retry(duplicates);
     if (!duplicates.some((at) => settled[at]?.ok)) return settled;
-    for (const at of duplicates) if (isDuplicate(settled[at])) await retry([at]);
+    for (const at of duplicates) {
+      if (this.isOver || settled.some((one) => !one.ok && !isFaultOfInput(one.error))) break;
+      if (isDuplicate(settled[at])) await retry([at]);
+    }
     return settled;
   }
 

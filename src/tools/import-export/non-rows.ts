@@ -32,6 +32,7 @@ export class NonRows {
   private isPadded: boolean | undefined;
   /** The first comment of several lines. */
   private longComment: string | undefined;
+  private longCommentCount = 0;
   /** The line below the last imported row. */
   private nextLine: number | undefined;
   private readonly totals = new Totals();
@@ -75,7 +76,9 @@ export class NonRows {
   }
 
   onComment(line: number, lines: number): void {
-    if (lines > 1) this.longComment ??= `lines ${line} to ${line + lines - 1}`;
+    if (lines === 1) return;
+    this.longComment ??= `lines ${line} to ${line + lines - 1}`;
+    this.longCommentCount++;
   }
 
   onImported(source: string, cells: Cells, line: number, lines: number): void {
@@ -123,7 +126,11 @@ export class NonRows {
     });
     if (this.longComment !== undefined) {
       const fix = "To skip only the lines that begin with #, import with --comment '#'";
-      notes.push(`skipped ${this.longComment} as one comment, because one cell spans them. ${fix}`);
+      const more =
+        this.longCommentCount > 1 ? `, and ${counted(this.longCommentCount - 1, 'later comment')} likewise` : '';
+      notes.push(
+        `warning: skipped ${this.longComment} as one comment, because a quotation mark encloses them${more}. ${fix}`,
+      );
     }
     for (const { text, line, lastLine } of this.skippedTotals) {
       notes.push(`skipped ${text} in line ${line} as a footer. To import it, add --to-line ${lastLine}`);

@@ -183,7 +183,7 @@ class TableReader {
       return;
     }
     // In a file of keys and values, `total` is a key like any other.
-    const mayHaveTotals = this.options.key !== undefined && !columns.isExport;
+    const mayHaveTotals = this.options.key !== undefined && this.options.value === undefined && !columns.isExport;
     if (mayHaveTotals && this.nonRows.skipsTotal(source, row.cells, line, window, this.dialect)) {
       this.options.onLeftOut?.('footer', 1);
       return;

@@ -11,6 +11,8 @@ export const maxFooterRows = 5;
 
 const isFilled = (cell: string | null | undefined): boolean => Boolean(cell?.trim());
 
+const isFigure = (cell: string | null): boolean => /\d/.test(cell ?? '') && !/\p{L}/u.test(cell ?? '');
+
 export const beginsWithTotal = (cells: Cells): boolean =>
   /^\s*((grand |sub-?)?totals?|sum|average):?\s*$/i.test(cells.find(isFilled) ?? '');
 
@@ -35,7 +37,7 @@ export class Totals {
    */
   includes(cells: Cells, below: Text, next: number, dialect: Dialect): boolean {
     if (below.text.length - next > maxFooterLength || !beginsWithTotal(cells)) return false;
-    if (cells.filter(isFilled).length < 2 || !this.filled?.some((at) => !isFilled(cells[at]))) return false;
+    if (!cells.some(isFigure) || !this.filled?.some((at) => !isFilled(cells[at]))) return false;
     for (let [at, rows] = [next, 1]; at < below.text.length; ) {
       const row = rowAt(below, at, dialect);
       if (row === undefined) return false;

@@ -435,7 +435,10 @@ export class WritePipeline {
 
   private fail(cause: Error, syncs: readonly Sync[]): void {
     const code = isRingraftError(cause) ? cause.code : 'CORRUPT';
-    const error = new RingraftError(code, `the storage engine failed to write: ${messageOf(cause)}`, { cause });
+    const error = new RingraftError(code, `the storage engine failed to write: ${messageOf(cause)}`, {
+      cause,
+      fields: { isWriteFailure: true },
+    });
     this.failure = error;
     for (const { done } of [...syncs, ...this.syncs.splice(0)]) done(error);
     this.onFailure(error);

@@ -46,7 +46,7 @@ import {
   verdictOf,
   waitingCopiesOf,
 } from '../../health/index.js';
-import { serverText } from '../../local-cluster/index.js';
+import { commandLineFor, readMembership, serverText } from '../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
 import { type Command, flag } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
@@ -399,6 +399,15 @@ function exitCodeOf({ healthy, leaderless, nodes, recovery = [] }: Found): numbe
   return healthy || passes ? exitCodes.ok : exitCodes.error;
 }
 
+/** Says how to start the stopped nodes of a local cluster. */
+function adviseStart({ local, processes, stateDirectory, io }: Context): void {
+  const { removed } = readMembership(stateDirectory);
+  const stopped = (local?.nodes ?? []).filter((node) => !processes.isRunning(node) && !removed.includes(node.id));
+  if (stopped.length === 0) return;
+  const names = shortList(stopped.map(({ id }) => id));
+  io.err.write(`to start ${names} again, run \`${commandLineFor(stateDirectory, 'up')}\`\n`);
+}
+
 export const status: Command = {
   command: 'status',
   describe:
@@ -415,10 +424,7 @@ export const status: Command = {
     const isJson = context.args.output === 'json';
     const wanted = { withShards: flag(args, 'shards'), withMemory: flag(args, 'memory') };
     await write(out, isJson ? json(found) : drawn(seen, wanted, colorsFor(out, env)));
-    const stopped = context.local?.nodes.filter((node) => !context.processes.isRunning(node)) ?? [];
-    if (!isJson && stopped.length > 0) {
-      context.io.err.write(`to start ${shortList(stopped.map(({ id }) => id))} again, run \`kvctl up\`\n`);
-    }
+    if (!isJson) adviseStart(context);
     return flag(args, 'check') ? verdictExitCodes[found.verdict.state] : exitCodeOf(found);
   },
 };

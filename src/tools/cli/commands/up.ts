@@ -130,14 +130,14 @@ function withoutLogin(given: Context, args: Arguments): Context {
 
 /**
  * In a subdirectory, only a plain `kvctl up` starts the cluster of a parent. Options that describe a cluster create one
- * in the working directory, so that `--fresh` never deletes the data of another.
+ * in the working directory, so that `--fresh` never deletes the data of another, and `--foreground` never stops it.
  */
-function contextFor(given: Context, wanted: Omit<Wanted, 'usualConfig'>): Context {
+function contextFor(given: Context, wanted: Omit<Wanted, 'usualConfig'>, isForeground: boolean): Context {
   const { stateDirectory, ownStateDirectory, io } = given;
   if (stateDirectory === ownStateDirectory) return given;
   const { port, nodes, shards, config, secureDirectory, topology, fresh } = wanted;
   const options = [port, nodes, shards, config, secureDirectory, topology, given.args.cluster];
-  if (!fresh && options.every((option) => option === undefined)) {
+  if (!fresh && !isForeground && options.every((option) => option === undefined)) {
     io.err.write(`using the local cluster in ${stateDirectory}. For a separate one here, run \`kvctl init\` first\n`);
     return given;
   }
@@ -390,7 +390,7 @@ export const up: Command = {
   async run(given, args) {
     const selected = withoutLogin(given, args);
     const wanted = wantedBy(selected, args);
-    const context = contextFor(selected, wanted);
+    const context = contextFor(selected, wanted, flag(args, 'foreground'));
     const { io, stateDirectory, ownStateDirectory, configPath } = context;
     const usualConfig =
       stateDirectory === ownStateDirectory ? configPath : join(dirname(stateDirectory), defaultConfigName);

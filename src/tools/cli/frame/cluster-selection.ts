@@ -118,7 +118,7 @@ export class ClusterSelection {
     const directory = isEffective ? dirname(configPath) : this.stateSearch.directory;
     if (!existsSync(effectiveConfigOf(directory)) || readState(directory) !== undefined) return;
     const other = localClusterAt(cluster, servers);
-    if (other === undefined) return;
+    if (other === undefined || readState(other.stateDirectory)?.source === configPath) return;
     if (!isEffective && readBootstrappedCluster(directory, configPath)?.source !== configPath) return;
     throw new RingraftError(
       'UNREACHABLE',

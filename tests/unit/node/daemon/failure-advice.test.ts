@@ -33,3 +33,9 @@ test('an unexpected error is called a bug', (t) => {
     'stopping after a fatal error. Start the node again, and report this error as a bug',
   );
 });
+
+test('a write that fails on a read-only mount is not treated as damage', (t) => {
+  const cause = Object.assign(new Error('EROFS: read-only file system, write'), { code: 'EROFS', syscall: 'write' });
+  const error = new RingraftError('CORRUPT', 'the write-ahead log failed', { cause, fields: { isWriteFailure: true } });
+  t.is(fatalErrorText(error), 'stopping after a fatal error. Correct the cause, and start the node again');
+});

@@ -130,3 +130,9 @@ test('a suggested command has no part of a login', async (t) => {
     t.notRegex(err, /cret|u:se/, server);
   }
 });
+
+test('a last row without a figure, or in a file of keys and values, is no total', async (t) => {
+  const functions = 'name,text,since\nmin,smallest,1.0\nmax,largest,1.0\nsum,adds the values,\n';
+  t.deepEqual((await keysOf(functions, '--key name')).keys, ['min', 'max', 'sum']);
+  t.deepEqual((await keysOf('k,v,note\na,1,x\ntotal,42,\n', '--key k --value v')).keys, ['a', 'total']);
+});

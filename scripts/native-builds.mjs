@@ -12,7 +12,7 @@ import { hideRegexSymbols } from './hide-regex-symbols.mjs';
 const engines = {
   rocksdb: {
     source: 'rocksdb',
-    plain: /^(linux|darwin)-/,
+    plain: /^linux-/,
     licences: {
       'LICENSE.binding': 'LICENSE',
       'LICENSE.rocksdb': 'deps/rocksdb/rocksdb/LICENSE.Apache',

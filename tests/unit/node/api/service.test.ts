@@ -216,7 +216,7 @@ test('a value too large is 413 and names the limit; so is a response that fits n
   const { ask } = await startServiceFixture({ maxPayloadBytes: 2000 });
   const put = await ask('kv.put.default.k', 'x'.repeat(1900));
   t.is(put.headers['Nats-Service-Error-Code'], '413');
-  t.regex(JSON.parse(put.body).error.message, /at most 1872/);
+  t.regex(JSON.parse(put.body).error.message, /the limit with this NATS server is 1872/);
   t.is((await ask('kv.put.default.k', Buffer.alloc(1700, 0xff))).headers['Kv-Revision'], '1');
   t.is((await ask('kv.get.default.k')).message.payload.length, 1700);
   const json = await ask('kv.get.default', { key: 'k' });

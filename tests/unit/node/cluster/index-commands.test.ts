@@ -48,7 +48,7 @@ test('an invalid index definition is refused', (t) => {
   refused(() => createIndex(map, create('email', 'email')), 'BAD_REQUEST', /invalid index path/);
   refused(() => createIndex(first, create('email', '$.mail')), 'CONFLICT', /index email on \$\.email/);
   refused(() => createIndex({ ...map, level: 6 }, create('email', '$.email')), 'BAD_REQUEST', /feature level 7/);
-  refused(() => dropIndex(first, drop('mail')), 'NOT_FOUND', /it has email/);
+  refused(() => dropIndex(first, drop('mail')), 'NOT_FOUND', /its indexes are: email/);
   let full = map;
   for (let at = 0; at < maxIndexes; at++) full = after(full, createIndex(full, create(`i${at}`, '$.a')));
   refused(() => createIndex(full, create('more', '$.a')), 'BAD_REQUEST', /maximum of 16/);

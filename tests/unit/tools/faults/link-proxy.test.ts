@@ -334,7 +334,8 @@ test('the buffer stays within its bound, however long the delay', async (t) => {
   while (server.bytes < block.length) {
     await quietly();
     await line.clock.advance(1000);
-    await quietly();
+    // Bytes that are still in the kernel's buffers would be counted in the next round.
+    for (let before = -1; before !== server.bytes; await quietly()) before = server.bytes;
     t.true(server.bytes - delivered <= maxHeldBytes + 128 * 1024, `${server.bytes - delivered} bytes at once`);
     delivered = server.bytes;
     rounds++;

@@ -29,7 +29,11 @@ t.test('one command handles several keys, or all keys with a prefix', async (t) 
   t.equal(code, 1);
   t.match(err, /^kvctl: TOO_LARGE: k+: /);
   t.strictSame(await kvctl('get', 'user/4'), [0, 'dora', '']);
-  t.strictSame(await kvctl('del', 'user/4', 'none', 'user/3'), [3, '', 'kvctl: NOT_FOUND: no such key: none\n']);
+  t.strictSame(await kvctl('del', 'user/4', 'none', 'user/3'), [
+    3,
+    '',
+    'kvctl: NOT_FOUND: no such key: none\ndeleted 2 keys of bucket default: user/4, user/3\n',
+  ]);
   t.equal((await kvctl('del', '--prefix', 'user/'))[0], 2, 'nobody can be asked here');
   t.strictSame(await kvctl('del', '--prefix', 'user/', '--yes'), [0, 'removed 2 keys\n', '']);
   t.strictSame(await kvctl('keys'), [0, 'other\n', '']);

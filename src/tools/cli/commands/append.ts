@@ -1,7 +1,7 @@
 /** kvctl append: appends to a value without reading it first. */
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
-import { keepTtlOption, keyFields, withRequestId, writeOptions } from '../parts/key-options.js';
+import { keepTtlOption, keyFields, ttlOption, withRequestId, writeOptions } from '../parts/key-options.js';
 import { valueFor } from '../parts/key-writes.js';
 import { advisedWrite } from '../parts/without-majority.js';
 
@@ -13,11 +13,7 @@ export const append: Command = advisedWrite({
       .positional('key', { type: 'string', describe: 'The key; a missing key is created' })
       .positional('value', { type: 'string', describe: 'The data to append' })
       .option('from-file', { type: 'string', requiresArg: true, describe: 'Read the data from this file' })
-      .option('ttl', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Expire the key after this duration (10s, 5m, 1h)',
-      })
+      .option('ttl', ttlOption)
       .option('keep-ttl', keepTtlOption)
       .example('$0 append log "one more line"', 'append to the value of log'),
   async run(context, args) {

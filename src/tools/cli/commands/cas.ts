@@ -2,7 +2,7 @@
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { type Command, flag, optionalText, text } from '../frame/command.js';
-import { keepTtlOption, withRequestId, writeOptions } from '../parts/key-options.js';
+import { keepTtlOption, ttlOption, withRequestId, writeOptions } from '../parts/key-options.js';
 import { reportWritten } from '../parts/key-writes.js';
 import { advisedWrite } from '../parts/without-majority.js';
 
@@ -19,11 +19,7 @@ export const cas: Command = advisedWrite({
       .positional('new', { type: 'string', describe: 'The new value' })
       .option('revision', { type: 'string', requiresArg: true, describe: 'Expect this revision instead of a value' })
       .option('absent', { type: 'boolean', describe: 'Write only if the key does not exist' })
-      .option('ttl', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Expire the key after this duration (10s, 5m, 1h)',
-      })
+      .option('ttl', ttlOption)
       .option('keep-ttl', keepTtlOption)
       .conflicts('revision', 'absent')
       .example('$0 cas state idle busy', 'change idle to busy; exit code 4 if the value is not idle')

@@ -3,7 +3,7 @@ import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, optionalText, text } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { keepTtlOption, keyFields, withRequestId, writeOptions } from '../parts/key-options.js';
+import { keepTtlOption, keyFields, ttlOption, withRequestId, writeOptions } from '../parts/key-options.js';
 import { typedMerging, warnIfMissed, withMergingWrites, writtenFields } from '../parts/merging-options.js';
 import { shownValue } from '../parts/shown.js';
 import { advisedWrite } from '../parts/without-majority.js';
@@ -44,11 +44,7 @@ export const incr: Command = advisedWrite({
     withMergingWrites(withRequestId(parser))
       .positional('key', { type: 'string', describe: 'The key; a missing key starts at 0' })
       .positional('by', { type: 'string', describe: 'The increment, which may be negative [default: 1]' })
-      .option('ttl', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Expire the key after this duration (10s, 5m, 1h)',
-      })
+      .option('ttl', ttlOption)
       .option('keep-ttl', keepTtlOption)
       .example('$0 incr visits', 'increment by 1')
       .example('$0 incr stock -- -5', 'decrement by 5')

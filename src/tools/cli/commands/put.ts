@@ -5,7 +5,7 @@ import { exitCodes, inOneLine } from '../../terminal/index.js';
 import { type Arguments, type Command, text, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { warnIfBucket } from '../parts/bucket-hints.js';
-import { keepTtlOption, withRequestId, writeOptions } from '../parts/key-options.js';
+import { keepTtlOption, ttlOption, withRequestId, writeOptions } from '../parts/key-options.js';
 import { reportWritten, valueFor } from '../parts/key-writes.js';
 import { typedMerging, withMergingWrites, writtenFields } from '../parts/merging-options.js';
 import { redisSetOptions, warnOfRedisOptions } from '../parts/redis-set.js';
@@ -59,11 +59,7 @@ export const put: Command = advisedWrite({
       .positional('value', { type: 'string', describe: 'The value' })
       .positional('more', { ...severalArguments, describe: 'More key-value pairs' })
       .option('from-file', { type: 'string', requiresArg: true, describe: 'Read the value from this file' })
-      .option('ttl', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Expire the key after this duration (10s, 5m, 1h)',
-      })
+      .option('ttl', ttlOption)
       .option('keep-ttl', keepTtlOption)
       .option('lease', {
         type: 'string',

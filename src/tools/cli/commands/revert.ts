@@ -4,7 +4,7 @@ import { parseCount, shellWord, shortList } from '../../../base/text/index.js';
 import type { HistoryResult } from '../../../client/core/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
-import { keepTtlOption, reportMissing, writeOptions } from '../parts/key-options.js';
+import { keepTtlOption, reportMissing, ttlOption, writeOptions } from '../parts/key-options.js';
 import { reportWritten } from '../parts/key-writes.js';
 import { advisedWrite } from '../parts/without-majority.js';
 
@@ -28,11 +28,7 @@ export const revert: Command = advisedWrite({
     parser
       .positional('key', { type: 'string', describe: 'The key' })
       .positional('revision', { type: 'string', describe: 'The revision to restore, as `kvctl history` lists it' })
-      .option('ttl', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Expire the key after this duration (10s, 5m, 1h)',
-      })
+      .option('ttl', ttlOption)
       .option('keep-ttl', keepTtlOption)
       .example('$0 revert -b settings theme 7', 'exit code 3 and no change if that revision is no longer kept'),
   async run(context, args) {

@@ -20,6 +20,7 @@ import {
   readOptions,
   reportMissing,
   servedFields,
+  ttlOption,
   warnIfStale,
   withReadOptions,
   withRequestId,
@@ -55,14 +56,7 @@ const examples: Partial<Record<OperationName, readonly (readonly [command: strin
 
 function withWriteOptions(parser: Argv, { hasNoTimeToLive, condition, isOfLeaderless }: OperationDescription): Argv {
   const named = isOfLeaderless === true ? withMergingWrites(parser) : withRequestId(parser);
-  const lasting =
-    hasNoTimeToLive === true
-      ? named
-      : named.option('ttl', {
-          type: 'string',
-          requiresArg: true,
-          describe: 'Expire the key after this duration (10s, 5m, 1h)',
-        });
+  const lasting = hasNoTimeToLive === true ? named : named.option('ttl', ttlOption);
   if (condition === 'absent' || isOfLeaderless === true) return lasting;
   return lasting.option('revision', {
     type: 'string',

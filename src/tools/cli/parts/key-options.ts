@@ -42,6 +42,12 @@ export const withRequestId = (parser: Argv): Argv =>
     describe: 'Idempotency key: the write is applied once, even if it is retried',
   });
 
+export const ttlOption = {
+  type: 'string',
+  requiresArg: true,
+  describe: 'Expire the key after this duration (10s, 5m, 1h)',
+} as const;
+
 export const keepTtlOption = {
   type: 'boolean',
   describe: "An existing key keeps its expiry time; --ttl and the bucket's TTL apply only to a new key",

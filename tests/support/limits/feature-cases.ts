@@ -399,7 +399,11 @@ export const featureCases: LimitCases = {
   'nesting of an imported record': {
     run(p) {
       const depth = p.stated(1000);
-      return importRefused(p, `{"key":"b","value":${'['.repeat(depth)}${']'.repeat(depth)}}`, /more than 1000 levels deep/);
+      return importRefused(
+        p,
+        `{"key":"b","value":${'['.repeat(depth)}${']'.repeat(depth)}}`,
+        /more than 1000 levels deep/,
+      );
     },
   },
 };

@@ -2,6 +2,7 @@
  * What a running node of a build offers: its subscriptions as nats-server lists them, its metrics, and the fields of
  * its JSON responses.
  */
+import { supports } from '../../../src/base/index.js';
 import { levelOf } from '../../../src/protocol/wire/index.js';
 import { allLed, TestCluster } from '../../support/cluster.js';
 import { freePort } from '../../support/nats-server.js';
@@ -53,6 +54,10 @@ export async function servedNames(build: Build, changes = {}): Promise<Readonly<
     try {
       await client.put('default', 'key', 'value');
       await client.get('default', 'key');
+      // A node reads its record of the last backup a moment after the feature level has risen.
+      if (supports(build.level, 'lastBackup')) {
+        await until('the node knows its last backup', async () => 'lastBackup' in (await client.nodeStatus('n1')));
+      }
       const answers = { ...(await client.map()), status: await client.nodeStatus('n1') };
       const metrics = await client.metrics('n1');
       return {

@@ -25,6 +25,10 @@ export const nameOf = ({ command }: Command): string => [command].flat()[0]?.spl
 /** Shortens a description for the list of commands: keeps the text before the first colon, semicolon or parenthesis. */
 export const briefly = (describe: string): string => describe.split(/: |; | \(/, 1)[0] as string;
 
+/** The name under which `Arguments` has an option: `dryRun` for `dry-run`. */
+export const inCamelCase = (name: string): string =>
+  name.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase());
+
 export const text = (args: Arguments, name: string): string => String(args[name]);
 export const optionalText = (args: Arguments, name: string): string | undefined =>
   args[name] === undefined ? undefined : String(args[name]);

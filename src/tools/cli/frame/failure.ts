@@ -5,6 +5,8 @@ import { deniedBucketOf, withExplainedDenial } from './denials.js';
 
 export class UsageError extends Error {}
 
+export const operandAdvice = 'If it is an argument, put it after --';
+
 export const unknownOutcome = 'outcome unknown: it may have taken effect, or may still do so';
 
 /**

@@ -5,7 +5,7 @@
 import { shellWord } from '../../../base/text/index.js';
 import type { Command, Group } from './command.js';
 import { type CommandWord, follow } from './command-words.js';
-import { UsageError } from './failure.js';
+import { operandAdvice, UsageError } from './failure.js';
 import { refuseUnknown } from './unknown-command.js';
 
 type Line = {
@@ -13,8 +13,6 @@ type Line = {
   readonly commands: readonly (Command | Group)[];
   readonly takesData: boolean;
 };
-
-const advice = 'If it is an argument, put it after --';
 
 const helpFlag = /^(-h|--(h|help|version)(=\w+)?)$/;
 
@@ -35,10 +33,10 @@ export function doubtAboutHelp({ visible, commands, takesData }: Line, words: re
   refuseUnknown(words, commands);
   // yargs reads `-hello` as five options, of which the first is `-h`.
   const combined = flag === undefined ? visible.find((word) => /^-[^-=]*h/.test(word)) : undefined;
-  if (combined !== undefined) throw new UsageError(`unknown option ${shellWord(combined)}. ${advice}`);
+  if (combined !== undefined) throw new UsageError(`unknown option ${shellWord(combined)}. ${operandAdvice}`);
   const command = path.at(-1);
   if (command === undefined || !takesData) return undefined;
-  if (flag === undefined) return `nothing was done, because help was read as a request for help. ${advice}`;
+  if (flag === undefined) return `nothing was done, because help was read as a request for help. ${operandAdvice}`;
   const mayBeData = flag.startsWith('--version') || (rest.length > 0 && hasRoomAfter(command, rest));
-  return mayBeData ? `nothing was done, because ${flag} was read as an option. ${advice}` : undefined;
+  return mayBeData ? `nothing was done, because ${flag} was read as an option. ${operandAdvice}` : undefined;
 }

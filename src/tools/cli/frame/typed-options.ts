@@ -1,6 +1,6 @@
 /** Finds the value-taking options on the command line, and reports those whose value yargs would silently drop. */
 import { type Arguments, texts } from './command.js';
-import { UsageError } from './failure.js';
+import { operandAdvice, UsageError } from './failure.js';
 import { type Argv, inKebabCase, optionWithText, positionalsOf } from './yargs.js';
 
 /** `value` is undefined if the option was given as `--no-NAME`. */
@@ -45,7 +45,7 @@ export const overriddenSelectors = (typed: readonly TypedOption[]): readonly str
 export function refuseSentenceAsOption(words: readonly string[], lacksValue: boolean): void {
   const sentence = words.find((word) => (lacksValue ? /^-[A-Za-z]\s/ : /^-h\s/).test(word));
   if (sentence === undefined) return;
-  throw new UsageError(`${JSON.stringify(sentence)} begins like an option. If it is an argument, put it after --`);
+  throw new UsageError(`${JSON.stringify(sentence)} begins like an option. ${operandAdvice}`);
 }
 
 /** Throws a UsageError that names the option whose value would be lost. */

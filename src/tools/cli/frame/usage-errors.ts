@@ -5,6 +5,7 @@
 import { closest } from '../../../base/index.js';
 import { shellWord } from '../../../base/text/index.js';
 import type { CommandWord } from './command-words.js';
+import { operandAdvice } from './failure.js';
 import { hintForMissingArgument, hintForMissingValue, hintForOption, hintForSurplus } from './habits.js';
 import { type Argv, longOptionsOf, positionalsOf, undeclaredOption } from './yargs.js';
 
@@ -27,11 +28,10 @@ const spelled = (name: string): string => (name.length === 1 ? `-${name}` : `--$
 
 function unknownOption(option: string, { parser, path }: FailedLine): string {
   const meant = option.length > 2 ? closest(option.replace(/^-+/, ''), longOptionsOf(parser)) : undefined;
-  const ifData = 'If it is an argument, put it after --';
   const advice =
     hintForOption(option, namesOf(path).join(' ')) ??
     (meant === undefined ? undefined : `Did you mean --${meant}?`) ??
-    (path.at(-1)?.takes.length ? `${ifData}; otherwise see ${helpOf(path)}` : `See ${helpOf(path)}`);
+    (path.at(-1)?.takes.length ? `${operandAdvice}; otherwise see ${helpOf(path)}` : `See ${helpOf(path)}`);
   return `unknown option ${shellWord(option)}. ${advice}`;
 }
 

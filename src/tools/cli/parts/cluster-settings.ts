@@ -3,6 +3,7 @@ import { closest, formatDuration, RingraftError } from '../../../base/index.js';
 import { formatSize, parseCount, parseDuration, parseSize, parseSwitch, parseZone } from '../../../base/text/index.js';
 import { configJsonSchema } from '../../../protocol/config/index.js';
 import { type ClusterSettings, leadersSettings, receiversSettings } from '../../../protocol/wire/index.js';
+import { inCamelCase } from '../frame/command.js';
 
 type Setting<Value> = {
   /** The name on the command line. The field name in the cluster map is accepted too. */
@@ -130,10 +131,8 @@ export const settingsLine = (values: Partial<ClusterSettings>): string =>
     .map(({ name, value }) => `${name}=${value}`)
     .join(' ');
 
-const camelCase = (name: string): string => name.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase());
-
 function keyNamed(given: string): keyof ClusterSettings {
-  const name = camelCase(given);
+  const name = inCamelCase(given);
   const key = keys.find((each) => each === name || settings[each].name === name);
   if (key !== undefined) return key;
   const guess = closest(name, names);
@@ -168,7 +167,7 @@ export function parseSettings(given: readonly string[]): Partial<ClusterSettings
     const key = keyNamed(name);
     if (key in parsed) throw new RingraftError('BAD_REQUEST', `${settings[key].name} is given more than once`);
     // If the name ends in `Ms`, a plain number means milliseconds.
-    const value = settings[key].parse(/Ms$/.test(camelCase(name)) && /^\d+$/.test(text) ? `${text}ms` : text);
+    const value = settings[key].parse(/Ms$/.test(inCamelCase(name)) && /^\d+$/.test(text) ? `${text}ms` : text);
     checkBounds(key, value, text);
     parsed[key] = value;
   }

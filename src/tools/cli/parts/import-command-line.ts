@@ -1,7 +1,7 @@
 /** Writes commands with the options of the user's import, so that a message can offer them for pasting. */
 import { counted, shellWord } from '../../../base/text/index.js';
 import type { AddedOptions } from '../../import-export/index.js';
-import { type Arguments, optionalText } from '../frame/command.js';
+import { type Arguments, inCamelCase, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 
 /** The options that `typedNames` lacks: those with a fixed set of values, and the switches. */
@@ -19,8 +19,6 @@ function wordsOf(name: string, value: unknown): readonly string[] {
   if (text.startsWith('-')) return [`--${name}=${shellWord(text)}`];
   return [`${name === 'bucket' ? '-b' : `--${name}`} ${shellWord(text)}`];
 }
-
-const inCamelCase = (name: string): string => name.replace(/-(\w)/g, (_, letter: string) => letter.toUpperCase());
 
 export function importCommandLine(context: Context, args: Arguments, added: AddedOptions): string {
   const typed = [...(context.args.typedNames ?? []), ...choices, ...switches].filter((name) => name !== 'file');

@@ -3,4 +3,4 @@
 import { bootstrap } from './bootstrap.mjs';
 
 await bootstrap({ natsServer: true });
-await import('../dist/src/harness/benchmarks/main.js');
+await import('../dist/tests/harness/benchmarks/main.js');

@@ -3,4 +3,4 @@
 import { bootstrap } from './bootstrap.mjs';
 
 await bootstrap({ natsServer: true });
-await import('../dist/src/harness/chaos/main.js');
+await import('../dist/tests/harness/chaos/main.js');

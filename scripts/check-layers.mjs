@@ -9,7 +9,8 @@ import { allowed, areas, builders, builderUsers, oneDoor, rooms, roots } from '.
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
-const maxLines = 500;
+/** Biome limits the length of a function. This limit only catches a file that has gathered several jobs. */
+const maxLines = 800;
 const importPattern = /(?:^|\n)\s*(?:import|export)\s[^;]*?\bfrom\s+'([^']+)'|\bimport\(\s*'([^']+)'\s*\)/g;
 
 /** Matches the names in an import or re-export that is not type-only. */
@@ -51,11 +52,11 @@ const seedByChance =
   /(?:seed\w*\s*[=:]|seededRandom\()[^;\n]*?(?:Date\.now|new Date\(\)|performance\.now|process\.(?:hrtime|pid))/i;
 
 /**
- * Tests must derive their randomness from tests/support/seed.ts. Measurements are exempt: they are run by hand, and
- * their results vary anyway.
+ * Tests must derive their randomness from tests/support/seed.ts. Measurements and the harness are exempt: they
+ * are programs with a `--seed` of their own, and their results vary anyway.
  */
 function checkChance(path, text, say) {
-  if (!path.startsWith('tests/') || path.startsWith('tests/measure/')) return;
+  if (!path.startsWith('tests/') || /^tests\/(measure|harness)\//.test(path)) return;
   const imports = [...text.matchAll(importPattern)].map(([, from, dynamic]) => from ?? dynamic);
   if (imports.includes('fast-check') && path !== 'tests/support/fast-check.ts') {
     say('imports fast-check without a seed: import fc from tests/support/fast-check.ts');
@@ -64,6 +65,15 @@ function checkChance(path, text, say) {
   if (seedByChance.test(text)) say('makes a seed from the clock or the process id: use testSeed');
   if (/\benv\.\w*SEED\b/.test(text) && path !== 'tests/support/seed.ts') {
     say('reads a seed from the environment: use testSeed');
+  }
+}
+
+/** A checker that shared code with the product would share its bugs too. */
+function checkCheckerImports(path, text, say) {
+  if (!path.startsWith('tests/harness/checker/')) return;
+  for (const [, from, dynamic] of text.matchAll(importPattern)) {
+    const target = resolveImport(path, from ?? dynamic).join('/');
+    if (/^src\/(?!base\/)/.test(target)) say(`imports ${target}: not allowed, the checker may import only src/base`);
   }
 }
 
@@ -192,6 +202,7 @@ export function check(files, plan = rooms) {
     const say = (what) => breaches.push(`${path}: ${what}`);
     untidy(path, text, say);
     checkChance(path, text, say);
+    checkCheckerImports(path, text, say);
     checkFeatureGate(path, text, say);
     if (!path.startsWith('src/')) continue;
     checkImports(path, text, say, edges, plan);

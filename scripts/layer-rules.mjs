@@ -9,7 +9,6 @@ export const areas = {
   client: ['base', 'protocol'],
   node: ['base', 'raft', 'protocol', 'storage', 'client'],
   tools: ['base', 'protocol', 'client'],
-  harness: ['base', 'raft', 'protocol', 'storage', 'client', 'node', 'tools'],
 };
 
 /** Module (its folder under src) -> the modules that it may import. */
@@ -288,35 +287,6 @@ export const allowed = {
     'tools/security',
     'tools/terminal',
   ],
-  'harness/checker': ['base'],
-  'harness/chaos': [
-    'base',
-    'base/text',
-    'client/connection',
-    'client/core',
-    'client/sdk',
-    'harness/checker',
-    'protocol/config',
-    'protocol/ring',
-    'protocol/wire',
-    'tools/faults',
-    'tools/local-cluster',
-    'tools/security',
-    'tools/terminal',
-  ],
-  'harness/benchmarks': [
-    'base',
-    'base/text',
-    'client/connection',
-    'client/core',
-    'client/sdk',
-    'protocol/proto',
-    'protocol/transport',
-    'tools/load-generator',
-    'tools/local-cluster',
-    'tools/security',
-    'tools/terminal',
-  ],
 };
 
 /**
@@ -383,7 +353,7 @@ export const rooms = {
 };
 
 /** A node has a client of its own in `client/routing`, without the queues of a program's client. */
-const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools\/|harness\/|client\/(direct|sdk)$)/.test(folder));
+const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools\/|client\/(direct|sdk)$)/.test(folder));
 
 /** Composition roots, which assemble a program, and the modules that each may import. */
 export const roots = {
@@ -397,9 +367,6 @@ export const roots = {
   'src/transport/index.ts': ['protocol/transport'],
   'src/tools/faults/main.ts': allowed['tools/faults'],
   'src/tools/test-supervisor/main.ts': allowed['tools/test-supervisor'],
-  'src/harness/benchmarks/bare/member.ts': ['base', 'storage/engine', 'protocol/transport'],
-  'src/harness/benchmarks/ringraft/other-build.ts': ['base', 'storage/engine'],
-  'src/harness/chaos/main.ts': allowed['harness/chaos'],
 };
 
 /**
@@ -414,12 +381,11 @@ export const builders = {
   nodeDisk: 'storage/wal',
 };
 export const builderUsers =
-  /^src\/(index|node\/run-node|tools\/(faults|test-supervisor)\/main|client\/(connection|sdk)\/connect|harness\/benchmarks\/(main|load-process|bare\/member))\.ts$/;
+  /^src\/(index|node\/run-node|tools\/(faults|test-supervisor)\/main|client\/(connection|sdk)\/connect)\.ts$/;
 
 /** Package -> the only files or folders that may import it. */
 export const oneDoor = {
-  // The harness needs a JetStream client as programs have it.
-  nats: ['src/protocol/transport/nats-package.ts', 'src/harness/'],
+  nats: 'src/protocol/transport/nats-package.ts',
   'level-rocksdb': 'src/storage/engine/',
   'classic-level': ['src/storage/engine/classic-binding.ts', 'src/storage/engine/classic-engine.ts'],
   snappy: 'src/storage/value-files/compression.ts',
@@ -437,7 +403,6 @@ export const oneDoor = {
   '@peculiar/x509': 'src/tools/security/certificates.ts',
   'reflect-metadata': 'src/tools/security/certificates.ts',
   'xxhash-wasm': 'src/protocol/ring/hash.ts',
-  echarts: 'src/harness/benchmarks/charts.ts',
   preact: 'src/tools/console/pages/',
   uplot: 'src/tools/console/pages/',
 };

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { KV } from '@nats-io/kv';
 import test from '#ava';
-import { BrokerRequests } from '../../src/harness/benchmarks/jetstream/broker-request.js';
 import { connectNats, type JetStreamEntry, readJetStreamBucket } from '../../src/protocol/transport/index.js';
+import { BrokerRequests } from '../harness/benchmarks/jetstream/broker-request.js';
 import { createKv, jetStreamConfig, startSource } from '../support/move-in.js';
 import { startNatsServer } from '../support/nats-server.js';
 

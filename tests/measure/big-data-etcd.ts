@@ -2,11 +2,11 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf, seededRandom } from '../../src/base/index.js';
-import { connectEtcd } from '../../src/harness/benchmarks/etcd/client.js';
-import { EtcdPeer } from '../../src/harness/benchmarks/etcd/peer.js';
-import { serverPrograms } from '../../src/harness/benchmarks/server-programs.js';
-import type { Dataset } from '../../src/harness/benchmarks/workload.js';
 import { numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
+import { connectEtcd } from '../harness/benchmarks/etcd/client.js';
+import { EtcdPeer } from '../harness/benchmarks/etcd/peer.js';
+import { serverPrograms } from '../harness/benchmarks/server-programs.js';
+import type { Dataset } from '../harness/benchmarks/workload.js';
 import {
   anyKeyOf,
   type CourseOptions,

@@ -9,13 +9,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
+import type { Violations } from '../crash/violations.js';
 import {
   checkHistory,
   type OperationInput,
   type OperationOutput,
   type OperationRecord,
-} from '../../src/harness/checker/index.js';
-import type { Violations } from '../crash/violations.js';
+} from '../harness/checker/index.js';
 import { bucket } from './program.js';
 
 const generationMs = 4000;

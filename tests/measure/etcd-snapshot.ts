@@ -7,12 +7,12 @@ import { mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { seededRandom } from '../../src/base/index.js';
-import { unpackedPackages } from '../../src/harness/benchmarks/debian-packages.js';
-import { connectEtcd } from '../../src/harness/benchmarks/etcd/client.js';
-import { EtcdPeer } from '../../src/harness/benchmarks/etcd/peer.js';
-import type { PeerClient } from '../../src/harness/benchmarks/peer.js';
-import { serverPrograms } from '../../src/harness/benchmarks/server-programs.js';
 import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
+import { unpackedPackages } from '../harness/benchmarks/debian-packages.js';
+import { connectEtcd } from '../harness/benchmarks/etcd/client.js';
+import { EtcdPeer } from '../harness/benchmarks/etcd/peer.js';
+import type { PeerClient } from '../harness/benchmarks/peer.js';
+import { serverPrograms } from '../harness/benchmarks/server-programs.js';
 import { withProgress } from './progress.js';
 
 const keysPerBatch = 100;

@@ -6,9 +6,9 @@
  */
 import { emptyBytes } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { BrokerRequests } from '../../src/harness/benchmarks/jetstream/broker-request.js';
-import { PeerError } from '../../src/harness/benchmarks/peer.js';
 import { type BusMessage, connectNats } from '../../src/protocol/transport/index.js';
+import { BrokerRequests } from '../harness/benchmarks/jetstream/broker-request.js';
+import { PeerError } from '../harness/benchmarks/peer.js';
 import { bucket } from './program.js';
 
 export const orderedBucket = 'ordered';

@@ -4,7 +4,6 @@
  */
 import { crc32 } from 'node:zlib';
 import { mapKey, type NodeId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
-import { checkHistory, type OperationRecord } from '../../src/harness/checker/index.js';
 import { isPlacedOn } from '../../src/node/multiraft/index.js';
 import { allShards } from '../../src/protocol/wire/index.js';
 import type { EnginePair } from '../../src/storage/engine/index.js';
@@ -15,6 +14,7 @@ import {
   indexValue,
   userKeyOfDataKey,
 } from '../../src/storage/state-machine/records/keys.js';
+import { checkHistory, type OperationRecord } from '../harness/checker/index.js';
 import { Violation } from './checks.js';
 import type { SimNode } from './sim-node.js';
 

@@ -6,12 +6,12 @@
 
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import type { Ledger } from '../../src/harness/chaos/judges/index.js';
 import type { CheckpointPart, MapBucket } from '../../src/protocol/wire/index.js';
 import { decidedAt } from '../../src/tools/backup/contents.js';
 import { linesOf, streamOf } from '../../src/tools/backup/copying.js';
 import { type ShardCheckpoint, takeCut } from '../../src/tools/backup/cut.js';
 import { keyIn, type Line, valueIn } from '../../src/tools/backup/records.js';
+import type { Ledger } from '../harness/chaos/judges/index.js';
 import { type Copied, fullCopy, restoredLines, textOfLines } from '../support/restored-lines.js';
 
 export type BackupLoadParts = {

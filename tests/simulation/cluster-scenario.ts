@@ -5,7 +5,6 @@
  */
 import type { ExecutionContext } from 'ava';
 import type { ShardId } from '../../src/base/index.js';
-import type { OperationRecord } from '../../src/harness/checker/index.js';
 import { isMoving } from '../../src/node/cluster/planning.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import {
@@ -16,6 +15,7 @@ import {
   type ManagerRequest,
   type MapChange,
 } from '../../src/protocol/wire/index.js';
+import type { OperationRecord } from '../harness/checker/index.js';
 import { assertLinearizable, engineDelayMs } from './agreement.js';
 import { Violation } from './checks.js';
 import { Life } from './life.js';

@@ -5,9 +5,9 @@
  */
 import { crc32 } from 'node:zlib';
 import { messageOf } from '../../src/base/index.js';
-import type { OperationRecord } from '../../src/harness/checker/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import { leaderlessShards, type ManagerRequest, type MapBucket } from '../../src/protocol/wire/index.js';
+import type { OperationRecord } from '../harness/checker/index.js';
 import { assertLinearizable, checkLeases, engineDelayMs } from './agreement.js';
 import { Violation } from './checks.js';
 import { drawClusterFaults } from './cluster-faults.js';

@@ -1,5 +1,5 @@
 /** The options and the result of one seeded run. */
-import type { OperationRecord } from '../../src/harness/checker/index.js';
+import type { OperationRecord } from '../harness/checker/index.js';
 import type { Fault, FaultKind } from './faults.js';
 import type { Preset } from './store/features.js';
 import type { TransactionLoad } from './transaction-load.js';

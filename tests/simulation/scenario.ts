@@ -8,13 +8,13 @@
  */
 import type { ExecutionContext } from 'ava';
 import { nodeId, type ShardId } from '../../src/base/index.js';
-import type { OperationRecord } from '../../src/harness/checker/index.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
 import type { Group } from '../../src/node/multiraft/groups/group.js';
 import type { HostLimits } from '../../src/node/multiraft/groups/options.js';
 import { arcAt, initHash, ringHash } from '../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import type { RaftOptions } from '../../src/raft/index.js';
+import type { OperationRecord } from '../harness/checker/index.js';
 import { usualSettings, usualTimings, withIdentities, withoutSystem } from '../support/maps.js';
 import {
   assertLinearizable,

@@ -4,9 +4,9 @@
  */
 import { crc32 } from 'node:zlib';
 import { isRingraftError, messageOf, newestFeatureLevel, nodeId } from '../../src/base/index.js';
-import type { OperationRecord } from '../../src/harness/checker/index.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
+import type { OperationRecord } from '../harness/checker/index.js';
 import { usualSettings, usualTimings, withIdentities, withoutSystem } from '../support/maps.js';
 import {
   assertLinearizable,

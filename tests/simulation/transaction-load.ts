@@ -1,14 +1,14 @@
 /**
  * The bank workload: transfers between accounts in a separate bucket, and plain writes beside them, by clients that
- * crash and pause mid-transaction. The result is checked as in chaos runs (`src/harness/chaos/judges/ledger.ts`).
+ * crash and pause mid-transaction. The result is checked as in chaos runs (`tests/harness/chaos/judges/ledger.ts`).
  */
 import { isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import type { Coordinator } from '../../src/client/routing/transactions/coordinator.js';
 import type { Submit } from '../../src/client/routing/transactions/steps.js';
-import { Ledger, type Transfer } from '../../src/harness/chaos/judges/index.js';
 import { decodeStep, type MapBucket, StepKind, wholeBucket } from '../../src/protocol/wire/index.js';
+import { Ledger, type Transfer } from '../harness/chaos/judges/index.js';
 import { BackupLoad } from './backup-load.js';
 import { Violation } from './checks.js';
 import { Life } from './life.js';

@@ -6,8 +6,8 @@ import { type Clock, isRingraftError, pause, type Random, RingraftError, randomB
 import type { GetResult, RingraftClient } from '../../src/client/core/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
 import { connectNodeClient } from '../../src/client/routing/index.js';
-import type { OperationRecord } from '../../src/harness/checker/index.js';
 import type { LocalChannel } from '../../src/protocol/transport/index.js';
+import type { OperationRecord } from '../harness/checker/index.js';
 import type { Life } from './life.js';
 import type { Endpoint } from './network.js';
 import type { World } from './world.js';

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { seededRandom } from '../../src/base/index.js';
-import { type ChaosOptions, ChaosRun } from '../../src/harness/chaos/index.js';
+import { type ChaosOptions, ChaosRun } from '../harness/chaos/index.js';
 import { changesOf } from './chaos-changes.js';
 import { MemoryLocks } from './chaos-locks.js';
 import { ChaosStore, type Lie } from './chaos-store.js';

@@ -3,7 +3,7 @@
  * renewed unless the holder is paused.
  */
 import { type Clock, pause, RingraftError, seededRandom } from '../../src/base/index.js';
-import { type Contend, Contender, type HeldLock } from '../../src/harness/chaos/index.js';
+import { type Contend, Contender, type HeldLock } from '../harness/chaos/index.js';
 import type { ChaosStore } from './chaos-store.js';
 
 const everyMs = 20;

@@ -1,5 +1,5 @@
 /** Shorthand constructors for the operations of a recorded history. */
-import type { Answer, Call, Operation, Outcome, WorkloadName } from '../../src/harness/chaos/index.js';
+import type { Answer, Call, Operation, Outcome, WorkloadName } from '../harness/chaos/index.js';
 
 /** The operations on one key of one workload. Timestamps are small integers. */
 export function operationsOf(workload: WorkloadName, key = 'k') {

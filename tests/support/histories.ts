@@ -1,5 +1,5 @@
 import { type Random, randomBetween } from '../../src/base/index.js';
-import type { History, OperationInput, OperationOutput, OperationRecord } from '../../src/harness/checker/index.js';
+import type { History, OperationInput, OperationOutput, OperationRecord } from '../harness/checker/index.js';
 import { fc } from './fast-check.js';
 
 type Value = string | null;

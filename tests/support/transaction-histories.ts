@@ -9,7 +9,7 @@ import type {
   TransactionInput,
   TransactionOutput,
   TransactionRecord,
-} from '../../src/harness/checker/index.js';
+} from '../harness/checker/index.js';
 import { fc } from './fast-check.js';
 
 type Value = string | null;

@@ -27,10 +27,11 @@ test('the check finds violations of the rules', (t) => {
   t.regex(breach('src/node/multiraft/a.ts', "import { x } from '../../storage/wal/log.js';\n"), /past its index/);
   t.regex(
     breach('src/node/multiraft/a.ts', "import { connect } from 'nats';\n"),
-    /only src\/protocol\/transport\/nats-package.ts and src\/harness\/ may/,
+    /only src\/protocol\/transport\/nats-package.ts may/,
   );
   t.regex(breach('src/node/multiraft/CamelCase.ts', ''), /kebab-case/);
-  t.regex(breach('src/node/multiraft/a.ts', '\n'.repeat(501)), /more than 500 lines/);
+  t.regex(breach('src/node/multiraft/a.ts', '\n'.repeat(801)), /more than 800 lines/);
+  t.regex(breach('tests/harness/checker/a.ts', "import { x } from '../../../src/raft/index.js';\n"), /only src\/base/);
   t.regex(breach('src/tools/cli/a.ts', "import { x } from '../../node/api/index.js';\n"), /imports area node/);
   t.regex(breach('src/unknown/a.ts', ''), /no rule/);
   t.regex(
@@ -127,6 +128,6 @@ test('the check accepts what the rules allow', (t) => {
   t.is(breach('src/node/run-node.ts', "import { connectNats } from '../protocol/transport/index.js';\n"), '');
   t.is(breach('src/protocol/transport/index.ts', "export { connectNats } from './nats-bus.js';\n"), '');
   t.is(breach('src/node/multiraft/a.ts', "import { type Bus, lanes } from '../../protocol/transport/index.js';\n"), '');
-  t.is(breach('src/harness/chaos/a.ts', "import { connect } from 'nats';\n"), '');
+  t.is(breach('tests/harness/chaos/a.ts', "import { connect } from 'nats';\n"), '');
   t.is(breach('tests/unit/host/a.test.ts', "import { openEngine } from '../../../src/storage/engine/index.js';\n"), '');
 });

@@ -17,7 +17,7 @@ import {
   closingLine,
   hangGuards,
   summaryOf,
-} from '../../../src/harness/chaos/index.js';
+} from '../../harness/chaos/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { testSeed as seed } from '../../support/seed.js';
 import { until } from '../../support/until.js';

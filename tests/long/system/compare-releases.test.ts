@@ -4,11 +4,11 @@
  */
 import { join } from 'node:path';
 import t from '#tap';
-import type { Comparison } from '../../../src/harness/benchmarks/index.js';
+import type { Comparison } from '../../harness/benchmarks/index.js';
 import { runProgram } from '../../support/cluster.js';
 import { releasedBuild, releases } from '../../upgrade/releases.js';
 
-const programPath = join(import.meta.dirname, '..', '..', '..', 'src', 'harness', 'benchmarks', 'main.js');
+const programPath = join(import.meta.dirname, '..', '..', 'harness', 'benchmarks', 'main.js');
 /** A workload fails if no operation is answered within its measurement, so that is long enough for a very busy machine. */
 const brief = '--quick --seconds 3 --settle 0 --records 400 --shards 2 --client-processes 1';
 

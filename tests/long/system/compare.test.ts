@@ -6,10 +6,10 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
-import type { Comparison } from '../../../src/harness/benchmarks/index.js';
+import type { Comparison } from '../../harness/benchmarks/index.js';
 import { runProgram } from '../../support/cluster.js';
 
-const programPath = join(import.meta.dirname, '..', '..', '..', 'src', 'harness', 'benchmarks', 'main.js');
+const programPath = join(import.meta.dirname, '..', '..', 'harness', 'benchmarks', 'main.js');
 const options = [
   '--repeats',
   '1',

@@ -6,7 +6,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import type { WorkloadName } from '../../../../src/harness/chaos/index.js';
+import type { WorkloadName } from '../../../harness/chaos/index.js';
 import { chaosRun } from '../../../support/chaos-fixture.js';
 import type { Lie } from '../../../support/chaos-store.js';
 import { testSeed as seed } from '../../../support/seed.js';

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { checkHistory, type OperationRecord } from '../../../../src/harness/checker/index.js';
+import { checkHistory, type OperationRecord } from '../../../harness/checker/index.js';
 import { put, read, recordedHistory, span } from '../../../support/histories.js';
 
 const stampAfter = (history: readonly OperationRecord[]): number =>

@@ -6,10 +6,10 @@
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { checkHistory, type OperationRecord, registerModel } from '../../../../src/harness/checker/index.js';
-import { Observers, withoutUnseen } from '../../../../src/harness/checker/removal.js';
-import { search } from '../../../../src/harness/checker/search.js';
-import { failingWindow } from '../../../../src/harness/checker/windows.js';
+import { checkHistory, type OperationRecord, registerModel } from '../../../harness/checker/index.js';
+import { Observers, withoutUnseen } from '../../../harness/checker/removal.js';
+import { search } from '../../../harness/checker/search.js';
+import { failingWindow } from '../../../harness/checker/windows.js';
 import { fc } from '../../../support/fast-check.js';
 import { anyHistory, isLinearizableByBruteForce, recordedHistory } from '../../../support/histories.js';
 

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
-import { checkHistory, type HistoryRecord, type OperationRecord } from '../../../../src/harness/checker/index.js';
-import { failingSection } from '../../../../src/harness/checker/sections.js';
-import { severalKeysModel, together } from '../../../../src/harness/checker/several-keys.js';
+import { checkHistory, type HistoryRecord, type OperationRecord } from '../../../harness/checker/index.js';
+import { failingSection } from '../../../harness/checker/sections.js';
+import { severalKeysModel, together } from '../../../harness/checker/several-keys.js';
 import { fc } from '../../../support/fast-check.js';
 import * as single from '../../../support/histories.js';
 import {

@@ -1,6 +1,6 @@
 /** Goal: medians and ratios are computed correctly. */
 import test from '#ava';
-import { ratioOf, spreadOf } from '../../../../src/harness/benchmarks/index.js';
+import { ratioOf, spreadOf } from '../../../harness/benchmarks/index.js';
 
 test('the median is the middle value', (t) => {
   t.deepEqual(spreadOf([3, 1, 2]), { median: 2, min: 1, max: 3 });

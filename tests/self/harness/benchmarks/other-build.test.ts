@@ -2,13 +2,13 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { catalogue, parseCompareFlags } from '../../../../src/harness/benchmarks/index.js';
+import { catalogue, parseCompareFlags } from '../../../harness/benchmarks/index.js';
 import {
   argumentsFor,
   checkWorkloads,
   lackOf,
   otherBuildAt,
-} from '../../../../src/harness/benchmarks/ringraft/other-build.js';
+} from '../../../harness/benchmarks/ringraft/other-build.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const first = { kvd: 'kvd.js', version: '0.1.0' };

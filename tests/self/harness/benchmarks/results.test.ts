@@ -3,6 +3,7 @@
  * from them.
  */
 import test from '#ava';
+import { colorsFor } from '../../../../src/tools/terminal/index.js';
 import {
   type Comparison,
   chosenWorkloads,
@@ -14,8 +15,7 @@ import {
   summaryOf,
   tablesOf,
   withFigures,
-} from '../../../../src/harness/benchmarks/index.js';
-import { colorsFor } from '../../../../src/tools/terminal/index.js';
+} from '../../../harness/benchmarks/index.js';
 
 type Repeat = Parameters<ResultBook['add']>[2];
 

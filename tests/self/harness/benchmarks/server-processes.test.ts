@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { ServerProcesses } from '../../../../src/harness/benchmarks/index.js';
 import { systemPorts, untilStopped } from '../../../../src/tools/local-cluster/index.js';
+import { ServerProcesses } from '../../../harness/benchmarks/index.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const given = { GOMAXPROCS: '1', GOMEMLIMIT: '64MiB', ETCD_SNAPSHOT_COUNT: '5', COMPARE_TEST: 'kept' };

@@ -3,7 +3,7 @@
  * for another release.
  */
 import test from '#ava';
-import { isSince, sourcesOfRelease } from '../../../../src/harness/benchmarks/index.js';
+import { isSince, sourcesOfRelease } from '../../../harness/benchmarks/index.js';
 
 const stanzas = `# a comment
 Types: deb

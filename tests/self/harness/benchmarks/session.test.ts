@@ -6,10 +6,10 @@
 import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { bestSetting, catalogue, rotated, stagesOf } from '../../../../src/harness/benchmarks/index.js';
-import type { Peer } from '../../../../src/harness/benchmarks/peer.js';
-import { ResultBook } from '../../../../src/harness/benchmarks/results.js';
-import { Session } from '../../../../src/harness/benchmarks/session.js';
+import { bestSetting, catalogue, rotated, stagesOf } from '../../../harness/benchmarks/index.js';
+import type { Peer } from '../../../harness/benchmarks/peer.js';
+import { ResultBook } from '../../../harness/benchmarks/results.js';
+import { Session } from '../../../harness/benchmarks/session.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 type Trial = Parameters<typeof bestSetting>[3];

@@ -12,7 +12,7 @@ import {
   unavailabilityByKind,
   vacuousWindows,
   type WindowStatistics,
-} from '../../../../src/harness/chaos/index.js';
+} from '../../../harness/chaos/index.js';
 import { done, failed, operationsOf, seen, unknown } from '../../../support/chaos-operations.js';
 import { fc } from '../../../support/fast-check.js';
 

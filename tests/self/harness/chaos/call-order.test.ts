@@ -1,6 +1,6 @@
 /** Goal: the checker of call order accepts what the rule allows, and names each way to break it. Method: short histories. */
 import test from '#ava';
-import { judgeHistory, type Operation, type Outcome } from '../../../../src/harness/chaos/index.js';
+import { judgeHistory, type Operation, type Outcome } from '../../../harness/chaos/index.js';
 import { chaosRun } from '../../../support/chaos-fixture.js';
 import { done, failed, operationsOf, seen, unknown } from '../../../support/chaos-operations.js';
 

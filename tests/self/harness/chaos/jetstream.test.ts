@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
-import { type JetStreamBucket, type KvBucket, type KvEvent, summaryOf } from '../../../../src/harness/chaos/index.js';
+import { type JetStreamBucket, type KvBucket, type KvEvent, summaryOf } from '../../../harness/chaos/index.js';
 import { chaosRun } from '../../../support/chaos-fixture.js';
 import type { ChaosStore } from '../../../support/chaos-store.js';
 import { testSeed as seed } from '../../../support/seed.js';

@@ -15,7 +15,7 @@ import {
   judgeSet,
   type Operation,
   type Violation,
-} from '../../../../src/harness/chaos/index.js';
+} from '../../../harness/chaos/index.js';
 import { done, failed, operationsOf, refused, seen, unknown } from '../../../support/chaos-operations.js';
 
 type Judge = (operations: readonly Operation[]) => readonly Violation[];

@@ -9,7 +9,7 @@ import {
   type Locking,
   type LockOperation,
   type Outcome,
-} from '../../../../src/harness/chaos/index.js';
+} from '../../../harness/chaos/index.js';
 
 const ok = (revision = 0): Outcome => ({ kind: 'ok', revision });
 const refused: Outcome = { kind: 'refused', revision: 0 };

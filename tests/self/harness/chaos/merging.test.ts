@@ -4,15 +4,10 @@
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { hangGuardMs, hangGuards } from '../../../../src/harness/chaos/index.js';
-import {
-  type MergingName,
-  MergingRun,
-  mergeKindOf,
-  mergingNames,
-} from '../../../../src/harness/chaos/merging/index.js';
-import { Shards } from '../../../../src/harness/chaos/shards.js';
 import { isReadKind, type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
+import { hangGuardMs, hangGuards } from '../../../harness/chaos/index.js';
+import { type MergingName, MergingRun, mergeKindOf, mergingNames } from '../../../harness/chaos/merging/index.js';
+import { Shards } from '../../../harness/chaos/shards.js';
 import { startFixture } from '../../../support/client-fixture.js';
 import { refusal, type Verdict } from '../../../support/fake-cluster.js';
 import { FakeMerging } from '../../../support/fake-merging.js';

@@ -6,8 +6,8 @@ import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { Deck, drawFault, type FaultWatch, Nemesis, sidesOf } from '../../../../src/harness/chaos/index.js';
 import { type FaultSpec, faultKinds, nodesOf } from '../../../../src/tools/faults/index.js';
+import { Deck, drawFault, type FaultWatch, Nemesis, sidesOf } from '../../../harness/chaos/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { FakeGround } from '../../../support/fault-ground.js';
 

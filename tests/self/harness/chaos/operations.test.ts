@@ -3,8 +3,8 @@
  * fixed cases, and random ones against the definition.
  */
 import test from '#ava';
-import { Ended } from '../../../../src/harness/chaos/ended.js';
-import { inOrder, merged } from '../../../../src/harness/chaos/index.js';
+import { Ended } from '../../../harness/chaos/ended.js';
+import { inOrder, merged } from '../../../harness/chaos/index.js';
 import { done, failed, operationsOf, refused, unknown } from '../../../support/chaos-operations.js';
 import { fc } from '../../../support/fast-check.js';
 

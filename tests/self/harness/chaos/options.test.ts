@@ -1,7 +1,7 @@
 /** Goal: a chaos run does what its options say, and invalid options are rejected with the valid choices. */
 import test from '#ava';
-import { parseChaosFlags } from '../../../../src/harness/chaos/options.js';
 import { faultKinds } from '../../../../src/tools/faults/index.js';
+import { parseChaosFlags } from '../../../harness/chaos/options.js';
 
 const parse = (...args: readonly string[]) => parseChaosFlags(args, () => 42);
 

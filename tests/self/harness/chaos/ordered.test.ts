@@ -8,7 +8,7 @@ import {
   type Outcome,
   type ReceivedWatchEvent,
   type RecordedWatchEvent,
-} from '../../../../src/harness/chaos/index.js';
+} from '../../../harness/chaos/index.js';
 import { done, failed, operationsOf, unknown } from '../../../support/chaos-operations.js';
 
 /** A put, or a delete if `value` is null. A number as the outcome is the acknowledged revision. */

@@ -15,7 +15,7 @@ import {
   summaryOf,
   unavailabilityByKind,
   type WorkloadReport,
-} from '../../../../src/harness/chaos/index.js';
+} from '../../../harness/chaos/index.js';
 import { chaosRun } from '../../../support/chaos-fixture.js';
 import { operationsOf } from '../../../support/chaos-operations.js';
 import { testSeed as seed } from '../../../support/seed.js';

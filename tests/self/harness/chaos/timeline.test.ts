@@ -10,9 +10,9 @@ import {
   pageOf,
   timelineOf,
   type Violation,
-} from '../../../../src/harness/chaos/index.js';
-import { axisOf } from '../../../../src/harness/chaos/timeline/axis.js';
-import { escaped, wrapped } from '../../../../src/harness/chaos/timeline/markup.js';
+} from '../../../harness/chaos/index.js';
+import { axisOf } from '../../../harness/chaos/timeline/axis.js';
+import { escaped, wrapped } from '../../../harness/chaos/timeline/markup.js';
 import { done, failed, operationsOf, seen, unknown } from '../../../support/chaos-operations.js';
 import { fc } from '../../../support/fast-check.js';
 

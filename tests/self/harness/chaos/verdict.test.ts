@@ -19,8 +19,8 @@ import {
   type SpeedMode,
   summaryOf,
   type WorkloadReport,
-} from '../../../../src/harness/chaos/index.js';
-import type { MergingResult } from '../../../../src/harness/chaos/merging/index.js';
+} from '../../../harness/chaos/index.js';
+import type { MergingResult } from '../../../harness/chaos/merging/index.js';
 import { changesOf } from '../../../support/chaos-changes.js';
 import { chaosRun, type FixtureOptions } from '../../../support/chaos-fixture.js';
 import type { ChaosStore } from '../../../support/chaos-store.js';
@@ -88,7 +88,7 @@ test('a run that throws says so in its last line', async (t) => {
   await inDirectory('chaos', async (directory) => {
     const file = join(directory, 'file');
     writeFileSync(file, '');
-    const main = fileURLToPath(new URL('../../../../src/harness/chaos/main.js', import.meta.url));
+    const main = fileURLToPath(new URL('../../../harness/chaos/main.js', import.meta.url));
     const args = [main, '--seed', '1', '--directory', join(file, 'run')];
     const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
     t.is(status, 1);

@@ -8,8 +8,8 @@ import {
   type Operation,
   type ReceivedWatchEvent,
   type RecordedWatchEvent,
-} from '../../../../src/harness/chaos/index.js';
-import { delaysByKind, delaysOf } from '../../../../src/harness/chaos/watching/index.js';
+} from '../../../harness/chaos/index.js';
+import { delaysByKind, delaysOf } from '../../../harness/chaos/watching/index.js';
 import { done, failed, operationsOf, unknown } from '../../../support/chaos-operations.js';
 
 const writes = (key: string) => {

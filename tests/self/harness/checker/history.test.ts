@@ -1,7 +1,7 @@
 /** Goal: a history survives encoding and decoding. Method: round trips of every kind of record, and invalid lines. */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { decodeHistory, encodeHistory, type OperationRecord } from '../../../../src/harness/checker/index.js';
+import { decodeHistory, encodeHistory, type OperationRecord } from '../../../harness/checker/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { anyHistory, put, span, unknown } from '../../../support/histories.js';
 

@@ -3,12 +3,7 @@
  * either way is not a violation.
  */
 import test from '#ava';
-import {
-  boundsOfCount,
-  faultsInNewest,
-  faultsInValues,
-  type MergeWrite,
-} from '../../../../src/harness/checker/index.js';
+import { boundsOfCount, faultsInNewest, faultsInValues, type MergeWrite } from '../../../harness/checker/index.js';
 
 const write = (value: string | null, invoked: number, more: Partial<MergeWrite> = {}): MergeWrite => ({
   invoked,

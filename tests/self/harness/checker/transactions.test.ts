@@ -3,12 +3,7 @@
  * tests/long/unit/checker compares the checker with brute force, and has long histories.
  */
 import test from '#ava';
-import {
-  checkHistory,
-  decodeHistory,
-  encodeHistory,
-  type HistoryRecord,
-} from '../../../../src/harness/checker/index.js';
+import { checkHistory, decodeHistory, encodeHistory, type HistoryRecord } from '../../../harness/checker/index.js';
 import { fc } from '../../../support/fast-check.js';
 import * as single from '../../../support/histories.js';
 import {

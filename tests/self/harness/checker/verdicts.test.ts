@@ -3,7 +3,7 @@
  * verdicts, one fact each. The linearizable ones are near misses of the others.
  */
 import test from '#ava';
-import { checkHistory, type History, registerModel } from '../../../../src/harness/checker/index.js';
+import { checkHistory, type History, registerModel } from '../../../harness/checker/index.js';
 import { cas, inTurn, put, read, refused, remove, span, unknown } from '../../../support/histories.js';
 
 const isGood = (history: History): boolean => checkHistory(history).ok === true;

@@ -1,0 +1,45 @@
+/** The messages between the benchmark and its load processes, sent over Node's IPC channel. */
+import type { HistogramCounts } from '../../../src/tools/load-generator/index.js';
+import type { Target } from './peer.js';
+import type { Dataset, Workload } from './workload.js';
+
+export type RunJob = {
+  readonly workload: Workload;
+  readonly route: string;
+  /** The operations in flight in this process alone. */
+  readonly inFlight: number;
+  readonly warmupSeconds: number;
+  readonly seconds: number;
+  readonly seed: number;
+  /** New records are numbered `insertFrom`, `insertFrom + insertStep`..., so no two processes insert the same one. */
+  readonly insertFrom: number;
+  readonly insertStep: number;
+};
+
+export type Order =
+  | { readonly type: 'connect'; readonly target: Target }
+  | { readonly type: 'load'; readonly dataset: Dataset; readonly route: string }
+  | { readonly type: 'run'; readonly job: RunJob };
+
+/** The counts of one load process for its measurement window. */
+export type LoadCounts = {
+  /** The number of operations. A batch counts once per key. */
+  readonly operations: number;
+  readonly seconds: number;
+  readonly latencies: HistogramCounts;
+  /** The number of failed operations, by error code. */
+  readonly errors: Readonly<Record<string, number>>;
+  /** The number of reads that did not find a key that had been written. */
+  readonly missed: number;
+  readonly inserted: number;
+  readonly cpuSeconds: number;
+  /** Event loop utilization, from 0 to 1. */
+  readonly busy: number;
+};
+
+export type Report =
+  | { readonly type: 'connected'; readonly routes: readonly string[] }
+  | { readonly type: 'window'; readonly edge: 'begins' | 'ends' }
+  | { readonly type: 'progress'; readonly keys: number }
+  | { readonly type: 'counted'; readonly counts: LoadCounts }
+  | { readonly type: 'failed'; readonly message: string };

@@ -1,0 +1,217 @@
+/** Parses the command line of `bench:compare`. */
+import { resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+import { messageOf, RingraftError } from '../../../src/base/index.js';
+import { parseCount, parseDuration } from '../../../src/base/text/index.js';
+import { chosenWorkloads, usualOptions } from './catalogue.js';
+import { basePeerOf, noLeafPeers, otherBuildPeers, type PeerName, peerNames, usesJetStreamClient } from './peer.js';
+import type { SessionOptions } from './session.js';
+
+/** The options that are passed to the session unchanged. */
+type SessionFlags = Omit<SessionOptions, 'peers' | 'directory' | 'say'>;
+
+export type CompareFlags = SessionFlags & {
+  /** Ringraft's direct client is always among them. */
+  readonly peers: readonly PeerName[];
+  /** The path of another build's kvd. */
+  readonly before: string | undefined;
+  /** `--only` has picked the workloads, so the other build must be able to run each of them. */
+  readonly isSelection: boolean;
+  readonly quick: boolean;
+  /** JetStream and the ordered bucket are measured through nats.js itself. */
+  readonly usesNatsJs: boolean;
+  /** The number of nats-servers that Ringraft's nodes share. */
+  readonly brokers: number;
+  /** Those servers get the `GOMAXPROCS` of `kvctl up`. */
+  readonly tunesBrokers: boolean;
+  /** The data directory. If undefined, a temporary one is used. */
+  readonly directory: string | undefined;
+  readonly install: boolean;
+  /** Use the installed versions and download nothing. */
+  readonly installed: boolean;
+  /** Write tables and charts into the docs. */
+  readonly docs: boolean;
+  /** A file with the `-o json` output of an earlier run, to show instead of measuring. */
+  readonly from: string | undefined;
+  readonly list: boolean;
+  readonly json: boolean;
+};
+
+export const compareUsage = `npm run bench:compare -- [options]: compares Ringraft with other systems on this machine
+
+  --quick                six workloads, once each; takes a few minutes
+  --only a,b             workloads or families of them: put, get@256, put@64/4KiB, sizes, ycsb, ycsb-a, batch, shards,
+                         keys, matrix (every size with every number in flight), page (a broad selection),
+                         headlines (what the README shows), all
+  --peers a,b            what to compare Ringraft's direct client with: plain (Ringraft by plain NATS requests), application
+                         (its TypeScript client on a secured cluster), etcd, jetstream, jetstream-sync, ordered (an ordered
+                         bucket of Ringraft, through the same client as JetStream) [default: all but ordered];
+                         ordered:put@1+get@1 limits a peer to some of the workloads
+  --nats-js              that client is the unchanged one of the package nats, instead of a lighter one with the same messages
+  --before KVD           also compare another build: the path of its dist/bin/kvd.js; with the peers plain and
+                         ordered also in those ways; a workload of --only that the other build cannot run is refused
+  --without-leaf         also measure the peers plain and ordered in clusters without leaf links
+  --bare                 also compare minimal programs that only sync puts and answer gets
+  --repeats N            interleaved; medians are shown                      [default: 3; quick: 1]
+  --seconds S            duration of each measurement                        [default: 5; quick: 2]
+  --warmup S             warm-up before each measurement                     [default: 1; quick: 0.5]
+  --settle S             once for each cluster, before its first measurement [default: 10; quick: 2]
+  --shards N             shards of Ringraft                                  [default: 16]
+  --brokers N            nats-servers of Ringraft and the bare programs: 1, as in \`kvctl up\`, or more [default: 3]
+  --tune-brokers         give Ringraft's nats-servers the GOMAXPROCS of \`kvctl up\`; other systems stay as shipped
+  --records N            keys of most workloads                              [default: 100000]
+  --many-keys N          keys of the family \`keys\`                           [default: 1000000]
+  --client-processes N   maximum; one more is tried when they are busy       [default: 2]
+  --directory DIR        data directory, on the disk to be measured          [default: a temporary one]
+  --keep                 keep data and logs
+  --installed            compare what is installed; otherwise current versions of etcd and nats-server are fetched from
+                         Debian 13 once, where older ones are installed, and unpacked into .build
+  --install              install with apt what is missing even then
+  --list                 list all workloads and exit
+  --docs                 write tables and charts into docs/internals/benchmarks.md, docs/performance.md and the README
+  --from FILE            show what an earlier run printed with -o json, measure nothing
+  -o json, --json        the result as one object on standard output
+
+A system that is not installed is left out with a note. Ctrl-C stops, and shows what was measured until then.
+Exit codes: 0 measured; 1 something failed; 2 usage; 130 interrupted.
+`;
+
+/** Returns undefined for `--help`. Throws BAD_REQUEST with a one-line explanation for invalid arguments. */
+export function parseCompareFlags(args: readonly string[]): CompareFlags | undefined {
+  const values = parse(args);
+  if (values.help === true) return undefined;
+  const { output } = values;
+  if (output !== undefined && output !== 'json' && output !== 'table')
+    throw wrong(`-o is json or table, not ${output}`);
+  const quick = values.quick === true;
+  const count = (
+    name: 'repeats' | 'shards' | 'brokers' | 'records' | 'many-keys' | 'client-processes',
+    usual: number,
+  ): number => parseCount(values[name] ?? String(usual), `--${name}`, 1);
+  const seconds = parseDuration(values.seconds ?? (quick ? '2' : '5')) / 1000;
+  const warmupSeconds = parseDuration(values.warmup ?? (quick ? '0.5' : '1'), 0) / 1000;
+  const settleSeconds = parseDuration(values.settle ?? (quick ? '2' : '10'), 0) / 1000;
+  const sizes = {
+    records: count('records', usualOptions.records),
+    manyKeys: count('many-keys', usualOptions.manyKeys),
+  };
+  const only = listOf(values.only, '--only');
+  const workloads = chosenWorkloads(only, quick, sizes);
+  const listed = listOf(values.peers, '--peers');
+  const peers = peersOf(listed?.map((text) => text.replace(/:.*/, '')));
+  const withoutLeaf = values['without-leaf'] === true ? counterpartsOf(peers, noLeafPeers) : undefined;
+  if (withoutLeaf?.length === 0) throw wrong('--without-leaf needs one of the peers plain and ordered');
+  const usesNatsJs = values['nats-js'] === true;
+  if (usesNatsJs && !peers.some(usesJetStreamClient))
+    throw wrong('--nats-js needs one of the peers ordered, jetstream and jetstream-sync');
+  return {
+    workloads,
+    workloadsByPeer: workloadsByPeerOf(listed ?? [], workloads),
+    isSelection: only !== undefined && !only.includes('all'),
+    peers: [
+      ...peers,
+      ...(withoutLeaf ?? []),
+      ...(values.before === undefined ? [] : counterpartsOf(peers, otherBuildPeers)),
+      ...(values.bare === true ? (['bare'] as const) : []),
+    ],
+    before: values.before === undefined ? undefined : resolve(values.before),
+    quick,
+    usesNatsJs,
+    repeats: count('repeats', quick ? 1 : 3),
+    seconds,
+    warmupSeconds,
+    settleSeconds,
+    trialSeconds: Math.min(seconds, quick ? 1 : 2),
+    maxProcesses: count('client-processes', 2),
+    shards: count('shards', 16),
+    brokers: count('brokers', 3),
+    tunesBrokers: values['tune-brokers'] === true,
+    directory: values.directory,
+    keep: values.keep === true,
+    install: values.install === true,
+    installed: values.installed === true,
+    docs: values.docs === true,
+    from: values.from,
+    list: values.list === true,
+    json: values.json === true || output === 'json',
+  };
+}
+
+const wrong = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+function listOf(text: string | undefined, option: string): readonly string[] | undefined {
+  const words = text?.split(',').map((word) => word.trim());
+  if (words?.some((word) => word === ''))
+    throw wrong(`${option}: names with commas between them, not ${JSON.stringify(text)}`);
+  return words;
+}
+
+function peersOf(names: readonly string[] | undefined): readonly PeerName[] {
+  for (const name of names ?? []) {
+    if (!(peerNames as readonly string[]).includes(name)) {
+      throw wrong(`--peers: there is no ${name}; there are ${peerNames.join(', ')}`);
+    }
+  }
+  return peerNames.filter((name) => name === 'ringraft' || (names?.includes(name) ?? name !== 'ordered'));
+}
+
+const counterpartsOf = (peers: readonly PeerName[], table: Partial<Record<PeerName, PeerName>>): readonly PeerName[] =>
+  (Object.keys(table) as PeerName[]).filter((name) => peers.includes(basePeerOf(name)));
+
+/** Parses the entries of `--peers` that have the form `PEER:WORKLOAD+WORKLOAD`. */
+function workloadsByPeerOf(
+  listed: readonly string[],
+  workloads: SessionFlags['workloads'],
+): SessionFlags['workloadsByPeer'] {
+  const byPeer = new Map<string, readonly string[]>();
+  for (const text of listed.filter((each) => each.includes(':'))) {
+    const [peer = '', ...names] = text.split(/[:+]/);
+    if (peer === 'ringraft') throw wrong(`--peers ${text}: the direct client runs every workload. Use --only`);
+    const unknown = names.find((name) => !workloads.some((workload) => workload.name === name));
+    if (unknown !== undefined)
+      throw wrong(`--peers ${text}: "${unknown}" is not a selected workload. Add it to --only`);
+    byPeer.set(peer, [...(byPeer.get(peer) ?? []), ...names]);
+  }
+  return byPeer;
+}
+
+function parse(args: readonly string[]) {
+  const text = { type: 'string' } as const;
+  const flag = { type: 'boolean' } as const;
+  try {
+    return parseArgs({
+      args: [...args],
+      options: {
+        quick: flag,
+        only: text,
+        peers: text,
+        before: text,
+        bare: flag,
+        'without-leaf': flag,
+        'tune-brokers': flag,
+        'nats-js': flag,
+        repeats: text,
+        seconds: text,
+        warmup: text,
+        settle: text,
+        shards: text,
+        brokers: text,
+        records: text,
+        'many-keys': text,
+        'client-processes': text,
+        directory: text,
+        keep: flag,
+        install: flag,
+        installed: flag,
+        docs: flag,
+        from: text,
+        list: flag,
+        output: { type: 'string', short: 'o' },
+        json: flag,
+        help: { type: 'boolean', short: 'h' },
+      },
+    }).values;
+  } catch (cause) {
+    throw new RingraftError('BAD_REQUEST', messageOf(cause), { cause });
+  }
+}

@@ -1,0 +1,228 @@
+/** Runs Ringraft on this machine: three kvd processes and the nats-servers that they share. */
+import { execFileSync } from 'node:child_process';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
+import { dirname, join } from 'node:path';
+import { packageRoot } from '../../../../src/base/index.js';
+import { connect } from '../../../../src/client/connection/index.js';
+import {
+  allocatorSettings,
+  brokerSettings,
+  type Connect,
+  freePorts,
+  kvdPath,
+  type LocalState,
+  localConfig,
+  serversOf,
+  smallNodeSettings,
+  startDetached,
+  startLocalCluster,
+  stopLocalCluster,
+  systemPorts,
+  untilReady,
+} from '../../../../src/tools/local-cluster/index.js';
+import {
+  applicationUser,
+  configFileOf,
+  createSecureDirectory,
+  fileNames,
+  parseApplications,
+} from '../../../../src/tools/security/index.js';
+import { noLeafPeers, type Peer, type StartRequest, type Target } from '../peer.js';
+import { environmentAsShipped, type ServerProcess } from '../server-processes.js';
+import type { ServerProgram } from '../server-programs.js';
+import type { Workload } from '../workload.js';
+import { bucketName, clusterName } from './deployment.js';
+import { argumentsFor, hasOrderedBuckets, lackOf, type OtherBuild, rocksdbEnvironment } from './other-build.js';
+import { untilOneReceiver } from './reception.js';
+import { lackOfSingleKeys } from './single-keys.js';
+
+const root = packageRoot();
+const nodes = ['n1', 'n2', 'n3'] as const;
+
+export type RingraftSetup = {
+  readonly brokers: number;
+  readonly tunesBrokers: boolean;
+  readonly natsServer: ServerProgram | undefined;
+  /** Another build to run. The client still comes from this build. */
+  readonly other: OtherBuild | undefined;
+};
+
+/**
+ * Starts nodes as `kvctl up` does, with the same memory settings. `kvctl up` also tunes nats-server to leave the
+ * cores to the nodes. That is omitted by default, because the other systems' servers are not tuned either.
+ */
+const portsFor = ({ other, tunesBrokers }: RingraftSetup) => ({
+  ...systemPorts,
+  processes: {
+    ...systemPorts.processes,
+    start: (command: string, args: readonly string[], logPath: string) =>
+      startDetached(
+        command,
+        other === undefined ? args : argumentsFor(other, args).map((arg) => (arg === kvdPath() ? other.kvd : arg)),
+        logPath,
+        {
+          ...allocatorSettings,
+          ...smallNodeSettings,
+          ...environmentAsShipped(process.env),
+          ...(tunesBrokers && brokerSettings(availableParallelism())),
+          ...(other && rocksdbEnvironment()),
+        },
+      ),
+  },
+});
+
+/**
+ * Empty unless the directory is the root of a checkout. A build unpacked inside a checkout does not belong to that
+ * checkout's commit.
+ */
+function commitOf(directory: string): string {
+  if (!existsSync(join(directory, '.git'))) return '';
+  try {
+    const hash = execFileSync('git', ['rev-parse', '--short', 'HEAD'], {
+      cwd: directory,
+      encoding: 'utf8',
+      stdio: 'pipe',
+    });
+    return ` (${hash.trim()})`;
+  } catch {
+    return '';
+  }
+}
+
+const applicationName = 'bench';
+const plainClient = 'one NATS request for each operation, sent by the same code as for JetStream';
+
+/** The ways in which Ringraft is measured. */
+const clients = {
+  plain: { title: 'Ringraft, plain requests', client: plainClient },
+  application: {
+    title: 'Ringraft, application',
+    client: "its TypeScript client with an application's login, over TLS",
+  },
+  ringraft: { title: 'Ringraft, direct client', client: 'its direct client' },
+  ordered: { title: 'Ringraft, ordered bucket', client: 'that of JetStream' },
+  'before-plain': { title: 'Other build, plain requests', client: plainClient },
+  before: { title: 'Other build, direct client', client: 'the direct client of this build' },
+  'before-ordered': { title: 'Other build, ordered bucket', client: 'that of JetStream' },
+  'no-leaf-plain': { title: 'Without leaf links, plain requests', client: plainClient },
+  'no-leaf-ordered': { title: 'Without leaf links, ordered bucket', client: 'that of JetStream' },
+} as const;
+
+/** Writes what `kvctl init --secure` writes, with one application that may use the bucket. */
+async function secure(directory: string, config: object): Promise<string> {
+  const secureDirectory = join(directory, 'secure');
+  const [port = 0, leafPort = 0] = await freePorts(2);
+  const applications = parseApplications([`${applicationName}:${bucketName}`]);
+  const state = { cluster: clusterName, subjectPrefix: 'kv', hosts: [], port, leafPort, applications };
+  await createSecureDirectory(secureDirectory, state, config, { nowMs: Date.now(), force: false });
+  return secureDirectory;
+}
+
+export class RingraftPeer implements Peer {
+  readonly title: string;
+  readonly deployment: string;
+  readonly client: string;
+  private readonly brokers: number;
+  private state: LocalState | undefined;
+  private readonly remarks = new Set<string>();
+  private directory: string | undefined;
+  private starting: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    readonly name: keyof typeof clients,
+    protected readonly setup: RingraftSetup,
+  ) {
+    const { brokers, natsServer, tunesBrokers } = setup;
+    ({ title: this.title, client: this.client } = clients[name]);
+    // A secured local cluster has one nats-server.
+    this.brokers = name === 'application' ? 1 : brokers;
+    const version = natsServer?.version ?? '';
+    const shared =
+      this.brokers === 1 ? `one nats-server ${version}` : `a cluster of ${brokers} nats-servers ${version}`;
+    const tuning = tunesBrokers ? ` with GOMAXPROCS=${brokerSettings(availableParallelism()).GOMAXPROCS}` : '';
+    this.deployment = `three kvd processes, started as \`kvctl up\` does, and ${shared}${tuning}; a write is acknowledged when a majority has synced it to disk`;
+  }
+
+  missing(): string | undefined {
+    return this.setup.natsServer === undefined ? 'nats-server is not installed' : undefined;
+  }
+
+  version(): string {
+    const { other } = this.setup;
+    if (other !== undefined) return `${other.version}${commitOf(join(dirname(other.kvd), '..', '..'))}`;
+    const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
+    return `${version}${commitOf(root)}`;
+  }
+
+  lacks(workload: Workload): string | undefined {
+    if (this.name !== 'ringraft' && this.name !== 'before') return lackOfSingleKeys(workload);
+    return this.setup.other === undefined ? undefined : lackOf(this.setup.other, workload);
+  }
+
+  remark(): string | undefined {
+    return [...this.remarks].join('; ') || undefined;
+  }
+
+  /** The part of the cluster's configuration that concerns its bucket. */
+  protected get buckets(): object {
+    return { buckets: [{ name: bucketName, id: 1 }] };
+  }
+
+  async start({ directory, shards }: StartRequest): Promise<Target> {
+    const { other } = this.setup;
+    const isSecured = this.name === 'application';
+    const hasLeafLinks = hasOrderedBuckets(other) && !(this.name in noLeafPeers);
+    const config = {
+      cluster: clusterName,
+      shards,
+      replication: 3,
+      nodes: nodes.map((id, at) => ({ id, zone: `z${at + 1}` })),
+      // `kvctl up` writes these for a new cluster.
+      ...(!isSecured && hasOrderedBuckets(other) && { jetstreamDefault: true, jetstreamManagesBuckets: true }),
+      ...this.buckets,
+    };
+    const secureDirectory = isSecured ? await secure(directory, config) : undefined;
+    const configPath = join(secureDirectory ?? directory, secureDirectory ? fileNames.nodes : 'compare.config.json');
+    if (secureDirectory === undefined) writeFileSync(configPath, `${JSON.stringify(config)}\n`);
+    this.directory = directory;
+    const starting = startLocalCluster(
+      {
+        configPath,
+        secureDirectory,
+        stateDirectory: directory,
+        port: 0,
+        fresh: true,
+        brokers: this.brokers,
+        hasLeafLinks,
+      },
+      { ...process.env, NATS_SERVER: this.setup.natsServer?.path },
+      portsFor(this.setup),
+    );
+    this.starting = starting.catch(() => {});
+    const state = await starting;
+    this.state = state;
+    const { cluster } = state;
+    const connectTo: Connect = (now, timeoutMs) =>
+      connect({ config: localConfig(now), servers: serversOf(now), cluster, timeoutMs });
+    const statuses = await untilReady(directory, state, connectTo);
+    // Release 0.1 does not report its engine, and has no fallback.
+    if (statuses.some(({ engine }) => engine === 'classic-level')) this.remarks.add('runs on LevelDB, not RocksDB');
+    if (other === undefined && hasLeafLinks && !(await untilOneReceiver(state, connectTo)))
+      this.remarks.add('in at least one repeat, several nodes received requests');
+    const configFile = secureDirectory && join(secureDirectory, configFileOf(applicationUser(applicationName)));
+    return { peer: this.name, servers: serversOf(state), ...(configFile && { configFile }) };
+  }
+
+  servers(): readonly ServerProcess[] {
+    const { brokers = [], nodes: running = [] } = this.state ?? {};
+    return [...brokers, ...running.map((node) => ({ ...node, name: node.id }))];
+  }
+
+  async stop(): Promise<void> {
+    await this.starting;
+    if (this.directory !== undefined) await stopLocalCluster(this.directory);
+    this.directory = undefined;
+    this.state = undefined;
+  }
+}

@@ -1,0 +1,110 @@
+/** Starts, monitors and stops a cluster's processes by pid. CPU time and memory are read from /proc (Linux). */
+import { execFileSync } from 'node:child_process';
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { RingraftError } from '../../../src/base/index.js';
+import {
+  type LocalProcess,
+  logTail,
+  startDetached,
+  statOf,
+  systemPorts,
+  untilStopped,
+} from '../../../src/tools/local-cluster/index.js';
+
+/** The data is discarded, so there is no need to wait for a slow shutdown. */
+const stopTimeoutMs = 2000;
+
+export type ServerProcess = LocalProcess & { readonly name: string };
+
+export const hasProcessorTime = (): boolean => existsSync('/proc/self/stat');
+
+let ticksPerSecond: number | undefined;
+
+/** The user and system time of all threads since the process started, or 0 once it has exited. */
+export function processorSeconds({ pid }: ServerProcess): number {
+  ticksPerSecond ??= Number(execFileSync('getconf', ['CLK_TCK'], { encoding: 'utf8' }));
+  // utime and stime are fields 14 and 15, and `statOf` starts at field 3.
+  const fields = statOf(pid);
+  return (Number(fields[11] ?? 0) + Number(fields[12] ?? 0)) / ticksPerSecond;
+}
+
+export const processorSecondsOf = (servers: readonly ServerProcess[]): number =>
+  servers.reduce((sum, server) => sum + processorSeconds(server), 0);
+
+/** Resident memory in megabytes (10^6). */
+export function residentMegabytes({ pid }: ServerProcess): number {
+  const kilobytes = /^VmRSS:\s*(\d+) kB$/m.exec(textOf(`/proc/${pid}/status`))?.[1];
+  return (Number(kilobytes ?? 0) * 1024) / 1e6;
+}
+
+function textOf(path: string): string {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch {
+    return '';
+  }
+}
+
+export const isRunning = (server: ServerProcess): boolean => systemPorts.processes.isRunning(server);
+
+/**
+ * Matches the environment variables of the Go runtime and etcd. A stray `GOMAXPROCS=1` would limit a server to one
+ * core. `ETCD_UNSUPPORTED_ARCH` is kept, because etcd 3.4 needs it to start on unsupported architectures.
+ */
+const isServerSetting = (name: string): boolean =>
+  /^(GO[A-Z]+|ETCD_.*)$/.test(name) && name !== 'ETCD_UNSUPPORTED_ARCH';
+
+export const environmentAsShipped = (env: NodeJS.ProcessEnv): NodeJS.ProcessEnv =>
+  Object.fromEntries(Object.entries(env).filter(([name]) => !isServerSetting(name)));
+
+/**
+ * Servers that are just a program and its arguments. They run as shipped, without the settings that `kvctl up` applies.
+ */
+export class ServerProcesses {
+  private readonly started: ServerProcess[] = [];
+  private isClosed = false;
+
+  constructor(private readonly directory: string) {
+    mkdirSync(directory, { recursive: true });
+  }
+
+  get all(): readonly ServerProcess[] {
+    return this.started;
+  }
+
+  start(name: string, program: string, args: readonly string[]): void {
+    this.checkOpen();
+    const started = startDetached(program, args, this.logPathOf(name), environmentAsShipped(process.env));
+    this.started.push({ name, ...started });
+  }
+
+  /**
+   * Throws if the servers were stopped, or if one exited by itself. In that case the error includes the tail of its
+   * log.
+   */
+  check(): void {
+    this.checkOpen();
+    const dead = this.started.find((server) => !isRunning(server));
+    if (dead === undefined) return;
+    throw new RingraftError('UNREACHABLE', `${dead.name} has ended by itself:\n${logTail(this.logPathOf(dead.name))}`);
+  }
+
+  /** Stops all servers. None can be started afterwards. */
+  async stop(): Promise<void> {
+    this.isClosed = true;
+    for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
+      for (const server of this.started) systemPorts.processes.signal(server, signal);
+      if (await untilStopped(systemPorts, this.started, stopTimeoutMs)) break;
+    }
+    this.started.length = 0;
+  }
+
+  private checkOpen(): void {
+    if (this.isClosed) throw new RingraftError('CLOSED', 'the servers have been stopped');
+  }
+
+  private logPathOf(name: string): string {
+    return join(this.directory, `${name}.log`);
+  }
+}

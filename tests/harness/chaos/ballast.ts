@@ -1,0 +1,30 @@
+/** Large writes that run alongside the workloads, to fill the buffers of a slow consumer. */
+import { type Clock, isRingraftError, pause } from '../../../src/base/index.js';
+import type { RingraftClient } from '../../../src/client/core/index.js';
+
+const valueBytes = 128 * 1024;
+const pauseMs = 10;
+const timeoutMs = 2000;
+const atOnce = 8;
+
+/** Writes to these keys until `signal` is aborted. Failed writes are ignored. */
+export async function writeBallast(
+  client: RingraftClient,
+  bucket: string,
+  keys: readonly string[],
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<void> {
+  const value = Buffer.alloc(valueBytes, 0x2e);
+  const writer = async (first: number): Promise<void> => {
+    for (let at = first; !signal.aborted; at += atOnce) {
+      try {
+        await client.put(bucket, keys[at % keys.length] as string, value, { timeoutMs });
+      } catch (error) {
+        if (!isRingraftError(error)) throw error;
+      }
+      await pause(clock, pauseMs);
+    }
+  };
+  await Promise.all(Array.from({ length: atOnce }, (_, at) => writer(at)));
+}

@@ -1,0 +1,230 @@
+/** The cluster of a chaos run: real processes, one nats-server per node, and all files in one directory. */
+
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { nodeId, RingraftError } from '../../../src/base/index.js';
+import {
+  type ChangesConnection,
+  type ConnectRequest,
+  connect,
+  connectForChanges,
+} from '../../../src/client/connection/index.js';
+import type { KeyClient, RingraftClient } from '../../../src/client/core/index.js';
+import { loadConfig } from '../../../src/protocol/config/index.js';
+import type { LeadersSetting } from '../../../src/protocol/wire/index.js';
+import { brokerOf, type FaultTarget, SmallDisk } from '../../../src/tools/faults/index.js';
+import {
+  type Backend,
+  freePorts,
+  type LocalState,
+  localFaultTarget,
+  startLocalCluster,
+  stopLocalCluster,
+  systemPorts,
+  untilReady,
+} from '../../../src/tools/local-cluster/index.js';
+import {
+  applicationUser,
+  configFileOf,
+  createSecureDirectory,
+  parseGrant,
+  type UserName,
+} from '../../../src/tools/security/index.js';
+import { connectJetStream, type JetStreamConnection } from './jetstream/index.js';
+import { orderedHistory } from './judges/index.js';
+import { ContenderThread, lockBucketTtlMs } from './locking/index.js';
+import { type MergingName, mergeKindOf } from './merging/index.js';
+import type { Contend } from './workloads/index.js';
+
+export type ChaosClusterOptions = {
+  readonly directory: string;
+  readonly nodes: number;
+  readonly replication: number;
+  readonly shards: number;
+  readonly leaders: LeadersSetting;
+  readonly backend: Backend;
+  /** The leaderless buckets to create in addition. */
+  readonly merging: readonly MergingName[];
+  /** Gives each node a small file system of its own, where one can be mounted, so that its disk can really fill up. */
+  readonly hasRealDisks: boolean;
+  /** Gives the lock and watch buckets a TTL, history and a quota. */
+  readonly hasBucketLimits: boolean;
+  /** Serves JetStream clients without a domain, and creates an ordered bucket for them. */
+  readonly hasJetStream: boolean;
+  /** Gives the cluster TLS and logins, as `kvctl init --secure` does, with one application for all buckets. */
+  readonly isSecured: boolean;
+};
+
+/** WAL segments are small, so that a node notices a full disk within seconds. */
+const segmentBytes = 262_144;
+/** Long enough that a node's absence never makes replicas move. Moves are measured elsewhere. */
+const downAfterMs = 600_000;
+
+/** The size of a node's in-memory file system. The node keeps a quarter of it free (`disk.reserveBytes`). */
+const diskBytes = 128 * 1024 * 1024;
+
+function mountDisks(stateDirectory: string, nodes: readonly { readonly id: string }[]): Map<string, SmallDisk> {
+  const disks = new Map<string, SmallDisk>();
+  for (const { id } of nodes) {
+    const disk = SmallDisk.mount(join(stateDirectory, 'data', id), diskBytes);
+    if (disk !== undefined) disks.set(id, disk);
+  }
+  return disks;
+}
+
+export const chaosBucket = 'chaos';
+/** Only the writers of the watch workload write to this bucket. */
+export const watchedBucket = 'watched';
+
+/** Only the JetStream clients write to this bucket. */
+export const orderedBucket = 'ordered';
+
+const lockBucket = 'locks';
+
+/** Longer than the TTLs that the writers of the watched bucket give, and short enough that most keys expire during the run. */
+export const watchedBucketTtlMs = 6000;
+
+/**
+ * Each shard's share of the watched bucket's quota is reached now and then. The lock bucket's quota is never reached,
+ * or no client could join a lock's queue.
+ */
+const bucketLimitsOf = (shards: number) => ({
+  watched: { ttlMs: watchedBucketTtlMs, history: 4, maxBytes: shards * 3072 },
+  locks: { ttlMs: lockBucketTtlMs, history: 4, maxBytes: shards * 1024 * 1024 },
+});
+
+const applicationName = 'chaos';
+const application = applicationUser(applicationName);
+
+/** Writes the keys and the configuration of each user. The topology overrides the ports. */
+async function writeLogins(
+  directory: string,
+  config: { readonly cluster: string; readonly buckets: readonly { readonly name: string }[] },
+): Promise<void> {
+  const applications = [{ name: applicationName, grants: config.buckets.map(({ name }) => parseGrant(name)) }];
+  const [port = 0, leafPort = 0] = await freePorts(2);
+  const state = { cluster: config.cluster, subjectPrefix: 'kv', hosts: [], port, leafPort, applications };
+  await createSecureDirectory(directory, state, config, { nowMs: Date.now(), force: true });
+}
+
+export class ChaosCluster {
+  readonly ground: FaultTarget;
+  /** Their clients do not own these connections. */
+  private readonly applications: ChangesConnection[] = [];
+
+  private constructor(
+    private readonly state: LocalState,
+    private readonly stateDirectory: string,
+    private readonly disks: ReadonlyMap<string, SmallDisk>,
+  ) {
+    this.ground = { ...localFaultTarget(stateDirectory, state, systemPorts), disks };
+  }
+
+  /** Resolves once every shard has a leader. */
+  static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
+    const { directory, nodes, replication, shards, backend, merging, hasJetStream } = options;
+    const leaderless = merging.map((name, at) => ({ name, id: at + 2, mode: 'leaderless', merge: mergeKindOf[name] }));
+    const limits = options.hasBucketLimits ? bucketLimitsOf(shards) : undefined;
+    const ordered = { name: orderedBucket, id: merging.length + 4, ordered: true, history: orderedHistory };
+    mkdirSync(directory, { recursive: true });
+    const secureDirectory = options.isSecured ? resolve(directory, 'keys') : undefined;
+    const configPath = join(secureDirectory ?? directory, configFileOf('node'));
+    const config = {
+      cluster: 'chaos',
+      shards,
+      replication,
+      nodes: Array.from({ length: nodes }, (_, at) => ({ id: `n${at + 1}`, zone: `z${at + 1}` })),
+      buckets: [
+        { name: chaosBucket, id: 1 },
+        ...leaderless,
+        { name: watchedBucket, id: merging.length + 2, ...limits?.watched },
+        { name: lockBucket, id: merging.length + 3, ...limits?.locks },
+        ...(hasJetStream ? [ordered] : []),
+      ],
+      ...(hasJetStream && { jetstreamDefault: true }),
+      wal: { segmentBytes },
+      management: { downAfterMs, leaders: options.leaders },
+    };
+    if (secureDirectory === undefined) writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
+    else await writeLogins(secureDirectory, config);
+    const stateDirectory = join(directory, 'cluster');
+    rmSync(join(stateDirectory, 'data'), { recursive: true, force: true });
+    const disks = options.hasRealDisks ? mountDisks(stateDirectory, config.nodes) : new Map<string, SmallDisk>();
+    try {
+      const wanted = { configPath, stateDirectory, secureDirectory, port: 0, fresh: false, backend };
+      const state = await startLocalCluster(wanted, process.env, systemPorts);
+      const cluster = new ChaosCluster(state, stateDirectory, disks);
+      await untilReady(stateDirectory, state, (_, timeoutMs) => cluster.connect(undefined, timeoutMs), systemPorts);
+      return cluster;
+    } catch (error) {
+      await stopLocalCluster(stateDirectory, systemPorts);
+      for (const disk of disks.values()) disk.unmount();
+      throw error;
+    }
+  }
+
+  /**
+   * Connects a client to the broker of `node` only, or to any broker if `node` is undefined. With `only`, the client
+   * sends leaderless requests to that node alone.
+   */
+  connect(node: string | undefined, timeoutMs: number, only?: string): Promise<RingraftClient> {
+    const asked = only === undefined ? {} : { node: nodeId(only) };
+    return connect({ ...this.requestOf(node, timeoutMs, 'admin'), ...asked });
+  }
+
+  /** Returns a function that connects the application to the broker of a node, or undefined if the cluster is not secured. */
+  applicationConnector(timeoutMs: number): ((node: string) => Promise<KeyClient>) | undefined {
+    if (this.state.secureDirectory === undefined) return undefined;
+    return async (node) => {
+      const connection = await connectForChanges(this.requestOf(node, timeoutMs));
+      this.applications.push(connection);
+      return connection.keys;
+    };
+  }
+
+  /** Connects a watcher to the broker of `node`. */
+  connectForChanges(node: string, timeoutMs: number): Promise<ChangesConnection> {
+    return connectForChanges(this.requestOf(node, timeoutMs));
+  }
+
+  /** Connects a JetStream client to the broker of `node`. */
+  connectForJetStream(node: string, timeoutMs: number): Promise<JetStreamConnection> {
+    return connectJetStream(this.requestOf(node, timeoutMs));
+  }
+
+  /** Returns a function that starts a lock contender on the broker of a given host. */
+  contend(timeoutMs: number): Contend {
+    return (host, work, ports) => {
+      const { servers, cluster } = this.requestOf(host, timeoutMs);
+      const config = this.configPathOf(application);
+      return ContenderThread.start({ servers, config, cluster, bucket: lockBucket, timeoutMs }, work, ports);
+    };
+  }
+
+  private configPathOf(user: UserName): string | undefined {
+    const { secureDirectory } = this.state;
+    return secureDirectory && join(secureDirectory, configFileOf(user));
+  }
+
+  private requestOf(node: string | undefined, timeoutMs: number, user = application): ConnectRequest {
+    const wanted = this.state.brokers.filter(({ name }) => node === undefined || name === brokerOf(node));
+    if (wanted.length === 0) throw new RingraftError('BAD_REQUEST', `there is no node ${node}`);
+    const path = this.configPathOf(user);
+    const config = path === undefined ? undefined : loadConfig(path);
+    return { config, servers: wanted.map(({ url }) => url), cluster: this.state.cluster, timeoutMs };
+  }
+
+  /** The nodes and brokers that exited although the harness did not stop them. */
+  ended(): readonly string[] {
+    const { processes } = this.ground;
+    const endpoints = this.ground.nodes.flatMap((node) => [node, brokerOf(node)]);
+    return endpoints.filter((endpoint) => processes.conditionOf(endpoint) === 'ended');
+  }
+
+  async stop(): Promise<void> {
+    await Promise.allSettled(this.applications.splice(0).map((connection) => connection.close()));
+    await stopLocalCluster(this.stateDirectory, systemPorts);
+    // The nodes' data is kept as evidence in case of a violation.
+    for (const disk of this.disks.values()) disk.unmountAndKeep();
+  }
+}

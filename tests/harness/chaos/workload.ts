@@ -1,0 +1,99 @@
+/** The interface of a workload, and the environment and helpers that all workloads share. */
+import { type Clock, pause, type Random, randomBetween } from '../../../src/base/index.js';
+import type { Caller } from './caller.js';
+import type { Limits } from './limits.js';
+import type { Call, Operation, Violation, WorkloadName } from './operation.js';
+import type { Shards } from './shards.js';
+
+export type WorkloadContext = {
+  readonly clock: Clock;
+  readonly callers: readonly Caller[];
+  readonly shards: Shards;
+  /** A name that makes this run's keys and request ids unique. */
+  readonly runName: string;
+  /** The timeout of one operation. */
+  readonly timeoutMs: number;
+  readonly limits: Limits;
+  readonly newRandom: () => Random;
+  /** Resolves when the history file can take more lines. */
+  readonly ready: () => Promise<void>;
+  readonly report: (violation: Violation) => void;
+};
+
+export type WorkloadReport = {
+  readonly workload: WorkloadName;
+  readonly ok: number;
+  readonly failed: number;
+  readonly unknown: number;
+  /** The number of keys whose whole history was checked. */
+  readonly keysJudged: number;
+  readonly operationsJudged: number;
+  /** Keys read again at the end of the run, long after their last write. */
+  readonly keysReadAgain: number;
+  /** Keys whose history the search could not decide. */
+  readonly undecided: number;
+  /** Requests that got no response in time even with all faults healed. */
+  readonly unanswered: readonly string[];
+};
+
+export interface Workload {
+  readonly name: WorkloadName;
+  start(): void;
+  /** Stops the workload. Resolves once nothing is in flight. */
+  stop(): Promise<void>;
+  /** Reads everything back through these clients and runs the remaining checks. All faults must be healed. */
+  finish(verify: readonly Caller[]): Promise<WorkloadReport>;
+}
+
+/** Paces a loop at `perSecond` iterations on average. A late iteration does not make the next one come sooner. */
+export class Pacer {
+  private dueMs: number;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly random: Random,
+    private readonly perSecond: number,
+  ) {
+    this.dueMs = clock.nowMs() + this.interval();
+  }
+
+  private interval(): number {
+    return (randomBetween(this.random, 500, 1500) / 1000) * (1000 / this.perSecond);
+  }
+
+  async turn(): Promise<void> {
+    const nowMs = this.clock.nowMs();
+    await pause(this.clock, Math.max(0, this.dueMs - nowMs));
+    this.dueMs = Math.max(nowMs, this.dueMs) + this.interval();
+  }
+}
+
+export const pick = <T>(random: Random, from: readonly T[]): T => from[random.nextU32() % from.length] as T;
+/** Returns true with the given probability in percent. */
+export const chance = (random: Random, percent: number): boolean => randomBetween(random, 1, 100) <= percent;
+
+/** The error codes that a retry cannot fix. */
+const finalCodes = ['SESSION_EXPIRED', 'BAD_REQUEST', 'TOO_LARGE', 'DENIED', 'CLOSED', 'THROWN'];
+export const isWorthRepeating = ({ outcome }: Operation): boolean =>
+  (outcome.kind === 'failed' || outcome.kind === 'unknown') && !finalCodes.includes(outcome.code);
+
+const retryPauseMs = 100;
+
+/**
+ * Retries a call through each client in turn, until it gets a definite response or a final error, or `isOver` returns
+ * true.
+ */
+export async function insist(
+  clock: Clock,
+  callers: readonly Caller[],
+  attempt: (caller: Caller) => Promise<Operation>,
+  isOver: () => boolean,
+): Promise<Operation> {
+  for (let at = 0; ; at++) {
+    const operation = await attempt(callers[at % callers.length] as Caller);
+    if (!isWorthRepeating(operation) || isOver()) return operation;
+    await pause(clock, retryPauseMs);
+  }
+}
+
+export type { Call };

@@ -1,0 +1,133 @@
+/**
+ * The history that the linearizability checker reads: one record per client operation, with its input and output.
+ *
+ * 1. `invoked` and `completed` come from one clock that all clients share, and only their order matters. One operation
+ *    precedes another if it completed strictly before the other was invoked. Equal timestamps count as concurrent, so a
+ *    coarse clock never makes a correct history look wrong.
+ * 2. `completed` is `Infinity` if and only if the output is `unknown`. Such an operation may take effect at any later
+ *    time, or never.
+ * 3. A history omits operations that definitely did not happen (`happened: no`). It includes a refused
+ *    compare-and-swap, because that read the value.
+ */
+import { assert, messageOf, RingraftError } from '../../../src/base/index.js';
+import type { TransactionRecord } from './transaction.js';
+import { faultOfTransaction } from './transaction-faults.js';
+
+/** A request on one key. `null` stands for an absent value. */
+export type OperationInput =
+  | { readonly op: 'get' }
+  | { readonly op: 'put'; readonly value: string }
+  | { readonly op: 'delete' }
+  | { readonly op: 'cas'; readonly expected: string | null; readonly value: string };
+
+/**
+ * The response.
+ * - `ok`: the operation took effect. `value` is what a get read, and `found` is whether a get or a delete found a
+ *   value. Either may be omitted if it is not known.
+ * - `refused`: a compare-and-swap found an unexpected value. `value` is that value, if known.
+ * - `unknown`: the operation may have happened, may happen later, or may never happen.
+ */
+export type OperationOutput =
+  | { readonly kind: 'ok'; readonly value?: string | null; readonly found?: boolean }
+  | { readonly kind: 'refused'; readonly value?: string | null }
+  | { readonly kind: 'unknown' };
+
+export type OperationRecord = {
+  readonly client: number;
+  readonly invoked: number;
+  readonly completed: number;
+  readonly key: string;
+  readonly input: OperationInput;
+  readonly output: OperationOutput;
+};
+
+/** A single-key operation or a transaction. */
+export type HistoryRecord = OperationRecord | TransactionRecord;
+
+export type History<Recorded extends HistoryRecord = OperationRecord> = readonly Recorded[];
+
+export const isTransaction = (record: HistoryRecord): record is TransactionRecord => !('key' in record);
+
+/**
+ * Asserts the invariants above. A history that breaks them was recorded wrongly, and a verdict on it would be
+ * meaningless.
+ */
+export function assertRecord(record: HistoryRecord): void {
+  const wrong = faultOf(record);
+  assert(wrong === undefined, () => `${wrong}: ${JSON.stringify(record)}`);
+}
+
+/** Encodes one JSON object per line. JSON has no `Infinity`, so it is written as null. */
+export const encodeHistory = (history: History<HistoryRecord>): string =>
+  history
+    .map((record) => {
+      const { client, invoked, completed, input, output } = record;
+      const finite = completed === Number.POSITIVE_INFINITY ? null : completed;
+      const key = isTransaction(record) ? undefined : record.key;
+      return `${JSON.stringify({ client, invoked, completed: finite, key, input, output })}\n`;
+    })
+    .join('');
+
+/** Decodes a history, skipping empty lines. Throws BAD_REQUEST with the line number for an invalid line. */
+export function decodeHistory(text: string): HistoryRecord[] {
+  const records: HistoryRecord[] = [];
+  for (const [at, line] of text.split('\n').entries()) {
+    if (line.trim() === '') continue;
+    const wrong = (what: string, cause?: unknown) =>
+      new RingraftError('BAD_REQUEST', `history line ${at + 1}: ${what}`, { cause, fields: { line: at + 1 } });
+    let parsed: unknown;
+    try {
+      parsed = JSON.parse(line);
+    } catch (error) {
+      throw wrong(`not JSON: ${messageOf(error)}`, error);
+    }
+    if (!isObject(parsed)) throw wrong('not an object');
+    const record = parsed.completed === null ? { ...parsed, completed: Number.POSITIVE_INFINITY } : parsed;
+    const fault = faultOf(record);
+    if (fault !== undefined) throw wrong(fault);
+    records.push(record as HistoryRecord);
+  }
+  return records;
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+const isObject = (value: unknown): value is Fields =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+const isValue = (value: unknown): boolean => value === null || typeof value === 'string';
+const isKnown = (value: unknown): boolean => value !== undefined;
+
+/** Validates an untrusted record. Returns what is wrong with it, or undefined if it is valid. */
+function faultOf({ client, invoked, completed, key, input, output }: Fields): string | undefined {
+  if (!Number.isInteger(client)) return 'client is not a whole number';
+  if (!Number.isFinite(invoked)) return 'invoked is not a number';
+  if (typeof completed !== 'number' || !(completed >= (invoked as number))) return 'completed is not after invoked';
+  const isOfOneKey = key !== undefined || !isObject(input) || input.comparisons === undefined;
+  if (isOfOneKey && typeof key !== 'string') return 'key is not a string';
+  if (!isObject(input)) return 'input is not an object';
+  if (!isObject(output)) return 'output is not an object';
+  const isEndless = completed === Number.POSITIVE_INFINITY;
+  if (isEndless !== (output.kind === 'unknown')) return 'completed is endless exactly when the outcome is unknown';
+  return isOfOneKey ? (faultOfInput(input) ?? faultOfOutput(input, output)) : faultOfTransaction(input, output);
+}
+
+function faultOfInput({ op, value, expected }: Fields): string | undefined {
+  if (op === 'get' || op === 'delete') return undefined;
+  if (op !== 'put' && op !== 'cas') return `input.op is ${JSON.stringify(op)}`;
+  if (typeof value !== 'string') return 'input.value is not a string';
+  if (op === 'cas' && !isValue(expected)) return 'input.expected is neither a string nor null';
+  return undefined;
+}
+
+function faultOfOutput({ op }: Fields, { kind, value, found }: Fields): string | undefined {
+  if (kind !== 'ok' && kind !== 'refused' && kind !== 'unknown') return `output.kind is ${JSON.stringify(kind)}`;
+  if (kind === 'refused' && op !== 'cas') return `a ${op} is never refused`;
+  if (isKnown(value) && !isValue(value)) return 'output.value is neither a string nor null';
+  if (isKnown(found) && typeof found !== 'boolean') return 'output.found is not a boolean';
+  const mayHaveValue = (kind === 'ok' && op === 'get') || kind === 'refused';
+  if (isKnown(value) && !mayHaveValue) return `output.value of a ${op} that is ${kind} says nothing`;
+  if (isKnown(found) && (kind !== 'ok' || (op !== 'get' && op !== 'delete'))) {
+    return `output.found of a ${op} that is ${kind} says nothing`;
+  }
+  return undefined;
+}

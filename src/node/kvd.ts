@@ -53,7 +53,14 @@ async function run(): Promise<void> {
   const view: NodeView = { isStopping: () => stopping.aborted };
   parent?.answerFrom(view);
   await runNode({
-    ...{ flags, config: logins.config, member, memory, logger, stopping, view, parent },
+    flags,
+    config: logins.config,
+    member,
+    memory,
+    logger,
+    stopping,
+    view,
+    parent,
     onPayload: youngBufferCollector(),
     // No response may be sent after a fatal error, so the process exits without cleanup and without draining NATS.
     onFatal: (_, exitCode) => process.exit(exitCode),

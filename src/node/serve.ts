@@ -159,7 +159,10 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   });
 
   const ports: ServicePorts = {
-    ...{ clock, logger, stopping, tracer },
+    clock,
+    logger,
+    stopping,
+    tracer,
     bus: node.bus,
     random: systemRandom,
     connectRemote: (from, onFailing) => connectForChanges(remoteOf(config, from), onFailing),
@@ -241,7 +244,9 @@ async function openStorage(
 /** Waits for NATS. Resolves with undefined if stopped first. */
 async function connectToNats({ config, connectBus, clock, logger, stopping }: Context): Promise<Bus | undefined> {
   const bus = await retryUntilAvailable(connectBus, {
-    ...{ clock, logger, stopping },
+    clock,
+    logger,
+    stopping,
     what: 'NATS',
     isFinal: (error) => isRingraftError(error, 'CONFIG'),
   });

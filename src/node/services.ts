@@ -110,7 +110,9 @@ function connectOwnClient(
 ) {
   const options = { ...config.ownClient, cluster: config.cluster, clock, random, door };
   return retryUntilAvailable(() => connectNodeClient(bus, options), {
-    ...{ clock, logger, stopping },
+    clock,
+    logger,
+    stopping,
     what: 'the cluster',
     isFinal: (error) => isRingraftError(error, 'CLOSED'),
     isExpected: ({ code }) => code !== 'DENIED',
@@ -137,7 +139,13 @@ function receptionOf(context: Context, leaf: LeafPort | undefined): NodeReceptio
   const { config, bus, watchRoutes, clock, logger, host } = context;
   const { cluster, nodeId } = config;
   const reception = new NodeReception({
-    ...{ bus, leaf, watchRoutes, clock, logger, cluster, nodeId },
+    bus,
+    leaf,
+    watchRoutes,
+    clock,
+    logger,
+    cluster,
+    nodeId,
     map: () => host.maps.current,
     ticks: host.ticks,
     hears: (node) => host.hears(node),

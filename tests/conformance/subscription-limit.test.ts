@@ -21,8 +21,16 @@ test('a node outvotes a silent one with the weight that the limit allows', async
   let errors = 0;
   bus.onError(() => errors++);
   const reception = new NodeReception({
-    ...{ bus, leaf: undefined, clock: fastClock, logger: silentLogger, cluster: 'test', nodeId: own },
-    ...{ map: () => map as unknown as ClusterMap, hears: () => true, leaderOf: () => own, hasStrays: () => false },
+    bus,
+    leaf: undefined,
+    clock: fastClock,
+    logger: silentLogger,
+    cluster: 'test',
+    nodeId: own,
+    map: () => map as unknown as ClusterMap,
+    hears: () => true,
+    leaderOf: () => own,
+    hasStrays: () => false,
   });
   const subjects = Array.from({ length: 10 }, (_, at) => `kv.verb${at}`);
   const received: string[] = [];

@@ -50,11 +50,18 @@ export async function largeFigures(): Promise<Record<string, Figures>> {
   const { client, loop } = await CountedCluster.start(
     (tree, clock) =>
       new SeparatingEngine({
-        ...{ tree, clock, disk: memoryDisk(), directory: '/values', logger: silentLogger, compression: decompressOnly },
+        tree,
+        clock,
+        disk: memoryDisk(),
+        directory: '/values',
+        logger: silentLogger,
+        compression: decompressOnly,
         // This cluster stays at the first feature level.
         rules: { ...valueRules, hasChecksum: () => true },
         limits: { ...defaultValueLimits, maxFileBytes },
-        ...{ maySeparate: () => true, hasSpaceFor: () => true, isLowOnSpace: () => false },
+        maySeparate: () => true,
+        hasSpaceFor: () => true,
+        isLowOnSpace: () => false,
       }),
   );
   const value = randomValue(valueBytes, seededRandom(1));

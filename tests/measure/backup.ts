@@ -71,7 +71,10 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
     const file = join(places, 'keys.ndjson');
     await pipeline(textOf(dataSetOf(options)), createWriteStream(file));
     const courseOf = (build: Build) => ({
-      ...{ build, file, data: dataSetOf(options), directory: mkdtempSync(join(places, 'build-')) },
+      build,
+      file,
+      data: dataSetOf(options),
+      directory: mkdtempSync(join(places, 'build-')),
       cluster: { shards: 5, environment, kvd: build.kvd },
     });
     const present = await runCourse(stage, courseOf(await presentBuild()));

@@ -202,7 +202,11 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
     title: 'A failover lasts from the SIGKILL until every shard has served a request that was sent after it',
     columns: ['BUILD', 'EVENT', 'COUNT', 'REQUEST', 'SENT', 'FAILOVER P50', 'MAX', 'SLOWEST SUCCESS', 'ERRORS'],
     rows: rows.map(({ build, event, count, kind, requests, failoverMs, slowestMs, errors }) => [
-      ...[build, event, count, kind, requests],
+      build,
+      event,
+      count,
+      kind,
+      requests,
       ...[failoverMs.p50, failoverMs.max, slowestMs].map(inMs),
       errorsText(errors),
     ]),

@@ -117,13 +117,17 @@ async function compare(load: Load, turns: number, door: string, put: Put, atOnce
   const plainTime = timeOf(totals[0] as Figures);
   return totals.map((total, at) => ({
     ...total,
-    ...{ door, atOnce, bucket: buckets[at] as string, times: timeOf(total) / plainTime },
+    door,
+    atOnce,
+    bucket: buckets[at] as string,
+    times: timeOf(total) / plainTime,
   }));
 }
 
 const shown = (row: Row): (string | number)[] => [
   `${row.door}, ${row.atOnce} at once, ${row.bucket}`,
-  ...[row.writes, row.failed],
+  row.writes,
+  row.failed,
   ...[row.nodes, row.client, row.nats].map((microseconds) => Math.round(microseconds / row.writes)),
   row.times.toFixed(1),
   ...[row.entries, row.syncs, row.reads, row.lookUps].map((count) => rounded(count / row.writes, 2)),

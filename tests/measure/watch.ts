@@ -63,8 +63,12 @@ async function waiting(
   await measured.untilSettled(client);
   const before = await leftAlone({ ...stage, measured }, client);
   const watchers = await startWatchers({
-    ...{ url: measured.cluster.nats.url, connections: options.connections, watchers: options.waiting },
-    ...{ hasBeat, timeoutMs: waitMs, prefixOf: (watcher) => `waiting/${watcher}/` },
+    url: measured.cluster.nats.url,
+    connections: options.connections,
+    watchers: options.waiting,
+    hasBeat,
+    timeoutMs: waitMs,
+    prefixOf: (watcher) => `waiting/${watcher}/`,
     onEvents: () => violations.add('a watcher was told of something, and nothing happened'),
   });
   const found = { before, waiting: await leftAlone({ ...stage, measured }, client) };
@@ -92,8 +96,12 @@ async function sameChange(stage: Stage<Options>): Promise<Spread> {
   let heardMs: number[] = [];
   let all: () => void = () => {};
   const watchers = await startWatchers({
-    ...{ url: measured.cluster.nats.url, connections: options.connections, watchers: options.watchers },
-    ...{ hasBeat: true, timeoutMs: waitMs, prefixOf: () => 'same/' },
+    url: measured.cluster.nats.url,
+    connections: options.connections,
+    watchers: options.watchers,
+    hasBeat: true,
+    timeoutMs: waitMs,
+    prefixOf: () => 'same/',
     onEvents: (_keys, atMs) => {
       heardMs.push(atMs);
       if (heardMs.length === options.watchers) all();
@@ -136,7 +144,11 @@ async function delays(stage: Stage<Options>): Promise<readonly Delays[]> {
   const told = new Map<string, Told>();
   let onHeard: () => void = () => {};
   const watcher = await startWatchers({
-    ...{ url: measured.cluster.nats.url, connections: 1, watchers: 1, hasBeat: true, timeoutMs: waitMs },
+    url: measured.cluster.nats.url,
+    connections: 1,
+    watchers: 1,
+    hasBeat: true,
+    timeoutMs: waitMs,
     prefixOf: () => 'told/',
     onEvents: (keys, atMs) => {
       for (const key of keys) (told.get(key) as Told).heardMs = atMs;
@@ -227,9 +239,13 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
       title: `${formatCount(options.waiting)} watches that wait at one node, beside the same node before`,
       columns: ['', 'CPU BEFORE', 'CPU', 'MORE', 'TARGET', 'MB BEFORE', 'MB', 'MORE', 'TARGET'],
       rows: alone.map(({ name, before, waiting: now }) => [
-        ...[name, ...[before.percent, now.percent, now.percent - before.percent].map((one) => `${one.toFixed(2)} %`)],
-        ...[`${target.percent} %`, before.megabytes.toFixed(0), now.megabytes.toFixed(0)],
-        ...[(now.megabytes - before.megabytes).toFixed(0), target.megabytes],
+        name,
+        ...[before.percent, now.percent, now.percent - before.percent].map((one) => `${one.toFixed(2)} %`),
+        `${target.percent} %`,
+        before.megabytes.toFixed(0),
+        now.megabytes.toFixed(0),
+        (now.megabytes - before.megabytes).toFixed(0),
+        target.megabytes,
       ]),
     },
   ];

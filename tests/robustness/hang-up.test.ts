@@ -13,7 +13,9 @@ const natsConfigWith = (...users: string[]): string => {
 };
 
 const cluster = await TestCluster.create({
-  ...{ nodes: 1, shards: 1, natsConfig: natsConfigWith('first', 'second') },
+  nodes: 1,
+  shards: 1,
+  natsConfig: natsConfigWith('first', 'second'),
   settings: ({ url }) => ({ nats: { servers: [url], user: 'mistyped', password: 'secret' } }),
 });
 t.teardown(() => cluster.stop());

@@ -40,7 +40,9 @@ async function refusalOfPull(nats: NatsConnection, bucket: string, key: string):
 t.test('max_payload is lowered, and raised again', async (t) => {
   const natsConfig = (limit: string): string => `max_payload: ${limit}\nleafnodes { ${leafListen} }`;
   const cluster = await readyCluster(t, {
-    ...{ shards: 1, inProcess: true, natsConfig: natsConfig('5MB') },
+    shards: 1,
+    inProcess: true,
+    natsConfig: natsConfig('5MB'),
     settings: ({ leafAddress }) => ({
       buckets: largeBuckets,
       jetstreamDefault: true,

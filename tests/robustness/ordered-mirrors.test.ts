@@ -20,7 +20,10 @@ type Event = { readonly op: string; readonly key: string; readonly revision: num
 
 async function startSite(shards: number, maxPayload: string, inProcess: readonly string[]) {
   const cluster = await readyCluster(t, {
-    ...{ nodes: 1, shards, inProcess, natsConfig: `leafnodes { ${leafListen} }\nmax_payload: ${maxPayload}` },
+    nodes: 1,
+    shards,
+    inProcess,
+    natsConfig: `leafnodes { ${leafListen} }\nmax_payload: ${maxPayload}`,
     settings: ({ leafAddress }) => ({ jetstreamDomain: 'ringraft', jetstreamLeafServers: [`nats://${leafAddress}`] }),
   });
   const nats = await connect({ servers: cluster.nats.url });
@@ -38,7 +41,8 @@ async function startSite(shards: number, maxPayload: string, inProcess: readonly
     return reply.json<{ events: Event[]; since: string; caughtUp: boolean; sequence: WatchedSequence }>();
   };
   return {
-    ...{ cluster, store },
+    cluster,
+    store,
     open: (bucket: string) => new Kvm(jetstream(nats, options)).open(bucket),
     purge: async (bucket: string, key: string, more = {}) =>
       (await jetstreamManager(nats, options)).streams.purge(`KV_${bucket}`, {

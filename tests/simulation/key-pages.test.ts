@@ -76,7 +76,9 @@ for (const [cluster, level, operations] of [
       t.true(items.every(({ expiresAtMs = 0 }) => expiresAtMs > s.client.life.clock.wallMs() + 3_000_000));
 
       const keys = items.map(({ key, value, revision, expiresAtMs = 0 }) => ({
-        ...{ key, expiresAtMs, floor: 5000 },
+        key,
+        expiresAtMs,
+        floor: 5000,
         versions: [{ revision, value, writtenAtMs: 0, kind: KeyChange.Put }],
       }));
       const outcomes = await s.wait(s.client.raw.restoreMany('copy', keys));

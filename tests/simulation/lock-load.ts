@@ -37,7 +37,11 @@ async function* changesOf(
       const change =
         (op: 'put' | 'expire') =>
         ([key, revision]: readonly [string, number]) => ({
-          ...{ op, key: Buffer.from(key), value: undefined, revision, expiresAtMs: 0 },
+          op,
+          key: Buffer.from(key),
+          value: undefined,
+          revision,
+          expiresAtMs: 0,
         });
       const changes = [...puts.map(change('put')), ...gone.map(change('expire'))];
       before = now;
@@ -78,7 +82,10 @@ export class LockLoad {
   private async contend(client: ScenarioClient): Promise<void> {
     const { clock } = client.life;
     const parts: LockParts = {
-      ...{ clock, random: this.random, keys: client.raw, bucket: scenarioBucket },
+      clock,
+      random: this.random,
+      keys: client.raw,
+      bucket: scenarioBucket,
       changes: (watched, signal) => changesOf(client, watched, signal),
     };
     while (!this.isStopped) {

@@ -14,7 +14,9 @@ import { SimLeaf } from './sim-leaf.js';
 import type { SimNode } from './sim-node.js';
 
 const optionsFor = (leaders: 'packed' | 'spread', founders = 3) => ({
-  ...{ shards: 1, seeds: [1], founders },
+  shards: 1,
+  seeds: [1],
+  founders,
   management: { leaders, downAfterMs: 60_000 },
 });
 const packed = optionsFor('packed');

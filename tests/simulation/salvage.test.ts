@@ -17,8 +17,11 @@ const fiveNodes = { founders: 5, shards: 6, seeds: [1], management: { downAfterM
 const homesOf = ({ replicas }: MapShard): string[] => replicas.map(({ nodeId }) => nodeId);
 
 const partsOf = ({ client: { raw, life } }: ClusterScenario) => ({
-  ...{ client: raw, clock: life.clock, signal: new AbortController().signal },
-  ...{ timeoutMs: 5000, stallTimeoutMs: 5000 },
+  client: raw,
+  clock: life.clock,
+  signal: new AbortController().signal,
+  timeoutMs: 5000,
+  stallTimeoutMs: 5000,
 });
 
 async function survivorsOf(s: ClusterScenario): Promise<Survivors> {

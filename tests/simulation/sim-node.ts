@@ -327,16 +327,14 @@ export class SimNode {
   ): Promise<Engine> {
     const { values: disk } = this.machine;
     const engine = new SeparatingEngine({
-      ...{
-        tree,
-        disk,
-        directory: valueDirectory,
-        clock,
-        logger: this.logger(),
-        rules: valueRules,
-        limits,
-        compression,
-      },
+      tree,
+      disk,
+      directory: valueDirectory,
+      clock,
+      logger: this.logger(),
+      rules: valueRules,
+      limits,
+      compression,
       maySeparate: () => supports(this.machine.markedLevel, 'valueFiles'),
       hasSpaceFor: (bytes) => diskSpace.hasSpaceFor(bytes),
       isLowOnSpace: () => diskSpace.state !== 'roomy',

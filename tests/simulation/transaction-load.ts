@@ -18,7 +18,8 @@ import { emailIndex, UniqueMembers } from './unique-members.js';
 import type { World } from './world.js';
 
 export const bankBucket: MapBucket = wholeBucket({
-  ...{ id: 3 as MapBucket['id'], name: 'bank' },
+  id: 3 as MapBucket['id'],
+  name: 'bank',
   indexes: [emailIndex],
 });
 export const noTransactions = { done: 0, refused: 0, unknown: 0, totals: 0, backups: 0, increments: 0 };

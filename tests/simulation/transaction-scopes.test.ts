@@ -48,7 +48,8 @@ function applicationOf(s: ClusterScenario, ...grants: string[]) {
   const keys = connectRequests(bus, { prefix: 'kv', clock, random, timeoutMs });
   const parts = { keys, watcher: undefined as never, timeoutMs, keyCodec: text, valueCodec: json<number>() };
   return {
-    ...{ keys, denied },
+    keys,
+    denied,
     bucket: (name: string) => new Bucket(name, parts),
     transact: <T>(work: (tx: Transacting) => Promise<T>, requestId: string) =>
       transact({ clock, random, keys, timeoutMs }, work, { requestId }),

@@ -120,7 +120,12 @@ class ValueSimulation {
       isLowOnSpace: () => disk.isFull,
     };
     const engine = new SeparatingEngine({
-      ...{ tree, disk, limits, compression, rules, directory: valueDirectory },
+      tree,
+      disk,
+      limits,
+      compression,
+      rules,
+      directory: valueDirectory,
       ...surroundings,
     });
     this.use(async () => {

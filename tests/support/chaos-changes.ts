@@ -54,7 +54,10 @@ class StoreChanges implements Changes {
     this.confirmed = this.confirms;
     const changes = [...kept, ...back].map(({ key, version: { value, revision, isOver } }) => ({
       op: value !== undefined ? ('put' as const) : isOver ? ('expire' as const) : ('del' as const),
-      ...{ key: Buffer.from(key), value, revision, expiresAtMs: 0 },
+      key: Buffer.from(key),
+      value,
+      revision,
+      expiresAtMs: 0,
     }));
     return { changes, since: this.since, isCaughtUp: true, isReset: false, confirms: this.confirms };
   }

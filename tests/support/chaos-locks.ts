@@ -84,7 +84,9 @@ export class MemoryLocks {
     const client: Client = { stillUntilMs: 0 };
     const contender = new Contender({
       ...work,
-      ...{ clock, nowMs, tell },
+      clock,
+      nowMs,
+      tell,
       random: seededRandom(work.seed),
       lock: (name, ttlMs, waitMs) => this.lock(client, name, ttlMs, waitMs),
       use: async (lock, asked) => use(lock, asked),

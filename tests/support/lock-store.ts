@@ -167,7 +167,10 @@ export class LockStore {
       },
     };
     return {
-      ...{ clock: this.clock, random: this.random, bucket: 'default', cost },
+      clock: this.clock,
+      random: this.random,
+      bucket: 'default',
+      cost,
       keys: keys as unknown as LockParts['keys'],
       changes: (watched, signal) => this.changes(watched, signal, cost),
     };

@@ -126,7 +126,10 @@ export const mergingChecks: Readonly<Record<string, MergingCheck>> = {
     assert.equal(textOf((await client.get('map', key, { field: 'visits' }))?.value), '2');
     assert.deepEqual(textsOf((await client.members('map', key, { field: 'tags' })).members), ['red']);
     assert.deepEqual(Object.keys(JSON.parse(textOf((await client.get('map', key))?.value) ?? '')).sort(), [
-      ...['member', 'name', 'tags', 'visits'],
+      'member',
+      'name',
+      'tags',
+      'visits',
     ]);
   },
 

@@ -17,7 +17,12 @@ async function archiveWith(client: RingraftClient, store: Storage, value: string
   const ending = new AbortController();
   const taken: number[] = [];
   const archive = new Archive({
-    ...{ client, cluster: 'test', clock: systemClock, random: systemRandom, signal: ending.signal, everyMs: 100 },
+    client,
+    cluster: 'test',
+    clock: systemClock,
+    random: systemRandom,
+    signal: ending.signal,
+    everyMs: 100,
     store,
     onPoint: ({ takenAtMs }) => void taken.push(takenAtMs),
     onBackup: () => {},

@@ -15,7 +15,8 @@ import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
 const buckets = ['Rooms', 'versions', 'large', 'failover', '_gone', 'renamed'].map((name, at) => ({
-  ...{ name, id: at + 1 },
+  name,
+  id: at + 1,
   ...(name === 'versions' && { history: 5 }),
 }));
 const cluster = await readyCluster(t, {

@@ -17,11 +17,9 @@ const cluster = await readyCluster(t, {
   shards: 2,
   natsConfig: `leafnodes { ${leafListen} }`,
   settings: ({ leafAddress }) => ({
-    ...{
-      jetstreamDefault: true,
-      jetstreamManagesBuckets: true,
-      jetstreamLeafServers: [`nats://${leafAddress}`],
-    },
+    jetstreamDefault: true,
+    jetstreamManagesBuckets: true,
+    jetstreamLeafServers: [`nats://${leafAddress}`],
     buckets: [{ name: 'carts', id: 1, mode: 'leaderless' }],
   }),
 });

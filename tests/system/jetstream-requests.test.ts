@@ -29,8 +29,13 @@ function doorOf(connection: NatsConnection) {
       (await send(`$KV.${target}`, value, headers)).json(),
     create: (bucket: string, config: object = {}) =>
       ask(`STREAM.CREATE.KV_${bucket}`, {
-        ...{ name: `KV_${bucket}`, subjects: [`$KV.${bucket}.>`], max_msgs_per_subject: 5 },
-        ...{ allow_direct: true, allow_rollup_hdrs: true, allow_msg_ttl: true, ...config },
+        name: `KV_${bucket}`,
+        subjects: [`$KV.${bucket}.>`],
+        max_msgs_per_subject: 5,
+        allow_direct: true,
+        allow_rollup_hdrs: true,
+        allow_msg_ttl: true,
+        ...config,
       }),
     consume: (bucket: string, name: string, config: object) =>
       ask(`CONSUMER.CREATE.KV_${bucket}.${name}`, { stream_name: `KV_${bucket}`, config }),
@@ -117,8 +122,14 @@ for (const [server, { connection, ask, put, create, consume, last, get }] of Obj
     const { metadata, ...config } = info.config;
     if (server === 'Ringraft') t.equal(metadata, undefined, 'nats.js could not send it back through nats-server 2.9');
     t.strictSame(config, {
-      ...{ name: 'plain', deliver_policy: 'all', ack_policy: 'none', replay_policy: 'instant' },
-      ...{ max_deliver: -1, max_waiting: 512, inactive_threshold: 5e9, num_replicas: 0 },
+      name: 'plain',
+      deliver_policy: 'all',
+      ack_policy: 'none',
+      replay_policy: 'instant',
+      max_deliver: -1,
+      max_waiting: 512,
+      inactive_threshold: 5e9,
+      num_replicas: 0,
     });
     const counts = 'num_ack_pending num_pending num_redelivered num_waiting';
     t.equal(fieldsOf(info), `ack_floor config created delivered name ${counts} stream_name ts type`);

@@ -120,10 +120,24 @@ t.test('settings and labels are kept, and a bucket is sharded unless asked', asy
   await kv.put('key', 'value');
   const { streamInfo: _, ...status } = await kv.status();
   t.same(status, {
-    ...{ ...labels, bucket: 'kept', ordered: true, values: 1, size: 8, markerTTL: 90_000, max_bytes: 100_000 },
-    ...{ history: 1, ttl: 0, replicas: 1, maxValueSize: -1, storage: 'file', compression: false },
-    ...{ placement: { cluster: '', tags: [] }, republish: { src: '', dest: '' } },
-    ...{ backingStore: 'file', maxBucketSize: 100_000, placementCluster: '' },
+    ...labels,
+    bucket: 'kept',
+    ordered: true,
+    values: 1,
+    size: 8,
+    markerTTL: 90_000,
+    max_bytes: 100_000,
+    history: 1,
+    ttl: 0,
+    replicas: 1,
+    maxValueSize: -1,
+    storage: 'file',
+    compression: false,
+    placement: { cluster: '', tags: [] },
+    republish: { src: '', dest: '' },
+    backingStore: 'file',
+    maxBucketSize: 100_000,
+    placementCluster: '',
   });
 
   await kv.destroy();

@@ -15,7 +15,9 @@ import { readyCluster } from '../support/ready-cluster.js';
 import { warningWith } from '../support/warnings.js';
 
 const cluster = await readyCluster(t, {
-  ...{ inProcess: true, nodes: 1, shards: 2 },
+  inProcess: true,
+  nodes: 1,
+  shards: 2,
   settings: { jetstreamDefault: true, jetstreamManagesBuckets: true },
 });
 const nats = await connect({ servers: cluster.nats.url });

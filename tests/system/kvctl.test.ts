@@ -126,9 +126,12 @@ t.test('bash completes commands, and names that the cluster knows', async (t) =>
   const lines = ['kvctl node dr', 'kvctl node drain ', 'kvctl get -b d', 'kvctl import '];
   const env = {
     ...process.env,
-    ...{ NODE: process.execPath, KVCTL_PROGRAM: kvctlPath, KVCTL_SERVER: cluster.nats.url },
+    NODE: process.execPath,
+    KVCTL_PROGRAM: kvctlPath,
+    KVCTL_SERVER: cluster.nats.url,
     // The login shell is a different one.
-    ...{ KVCTL_CONFIG: cluster.configPath, SHELL: '/bin/zsh' },
+    KVCTL_CONFIG: cluster.configPath,
+    SHELL: '/bin/zsh',
   };
   // A completion offers no names if the cluster takes over a second to respond.
   const replies = await until('the cluster has responded in time', async () => {

@@ -20,10 +20,13 @@ import { until } from '../support/until.js';
 const timeoutMs = 60_000;
 const cluster = await readyCluster(t, {
   inProcess: true,
-  ...{ shards: 2, timeoutMs },
+  shards: 2,
+  timeoutMs,
   natsConfig: `${payloadSetting}leafnodes { ${leafListen} }`,
   settings: ({ leafAddress }) => ({
-    ...{ jetstreamDefault: true, jetstreamManagesBuckets: true, buckets: largeBuckets },
+    jetstreamDefault: true,
+    jetstreamManagesBuckets: true,
+    buckets: largeBuckets,
     jetstreamLeafServers: [`nats://${leafAddress}`],
   }),
 });
@@ -67,7 +70,9 @@ for (const name of names) {
     );
     const refused = await ask(`kv.put.${name}.api`, largeValue(mebibyte + 1));
     t.same(refused.json<{ error: object }>().error, {
-      ...{ code: 'TOO_LARGE', message: 'a value can have at most 1048576 bytes', happened: 'no' },
+      code: 'TOO_LARGE',
+      message: 'a value can have at most 1048576 bytes',
+      happened: 'no',
     });
     await ask(`kv.del.${name}.api`);
   });
@@ -148,7 +153,10 @@ t.test('a leaderless bucket names the max_payload that it needs', async (t) => {
 t.test('backups, exports and mirrors carry the values to another cluster', async (t) => {
   const target = await readyCluster(t, {
     inProcess: true,
-    ...{ nodes: 1, shards: 3, timeoutMs, natsConfig: payloadSetting },
+    nodes: 1,
+    shards: 3,
+    timeoutMs,
+    natsConfig: payloadSetting,
     settings: { remotes: { source: { servers: [cluster.nats.url] } } },
   });
   const directory = join(cluster.directory, 'backups');

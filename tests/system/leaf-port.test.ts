@@ -13,7 +13,9 @@ import { until } from '../support/until.js';
 
 const isolation = hasNatsVersion('2.12.0') ? ', isolate_leafnode_interest: true' : '';
 const cluster = await readyCluster(t, {
-  ...{ nodes: 1, shards: 1, inProcess: true },
+  nodes: 1,
+  shards: 1,
+  inProcess: true,
   natsConfig: `authorization { users: [{ user: node, password: secret }] }
     no_auth_user: node
     leafnodes { ${leafListen}${isolation} }`,
@@ -52,7 +54,9 @@ t.test('a client behind another leaf node reads more than flow control lets pass
 
 t.test('a refused leaf login makes the verdict degraded', async (t) => {
   const refused = await readyCluster(t, {
-    ...{ nodes: 1, shards: 1, inProcess: true },
+    nodes: 1,
+    shards: 1,
+    inProcess: true,
     natsConfig: `leafnodes { ${leafListen}, authorization { user: leaf, password: right } }`,
     settings: ({ leafAddress }) => ({
       jetstreamDomain: 'store',

@@ -25,9 +25,17 @@ const deleted = { 'KV-Operation': 'DEL' };
 async function move(stream: JetStreamStream, onProgress: (progress: MoveProgress) => void = () => {}) {
   const notes: string[] = [];
   const result = await moveIn({
-    ...{ client, stream, clock: systemClock, name: stream.name.slice('KV_'.length), onProgress },
-    ...{ timeoutMs: hangGuardMs, stallMs: hangGuardMs, switchOver: undefined, stop: new AbortController().signal },
-    ...{ onRetry() {}, note: (text) => notes.push(text) },
+    client,
+    stream,
+    clock: systemClock,
+    name: stream.name.slice('KV_'.length),
+    onProgress,
+    timeoutMs: hangGuardMs,
+    stallMs: hangGuardMs,
+    switchOver: undefined,
+    stop: new AbortController().signal,
+    onRetry() {},
+    note: (text) => notes.push(text),
   });
   return { ...result, notes };
 }

@@ -345,7 +345,9 @@ t.test('a copy is not equal if the source delivers fewer messages than it counts
   t.teardown(() => whole.close());
   // The stream's leader reports the state, but the consumer is at a replica that lacks a message.
   const stream: JetStreamStream = {
-    ...{ name: whole.name, info: () => whole.info(), close: () => whole.close() },
+    name: whole.name,
+    info: () => whole.info(),
+    close: () => whole.close(),
     emptyUpTo: (after) => whole.emptyUpTo(after),
     async read(after, waitMs) {
       const { messages, upTo } = await whole.read(after, waitMs);
@@ -353,8 +355,17 @@ t.test('a copy is not equal if the source delivers fewer messages than it counts
     },
   };
   const moving = runMoveIn({
-    ...{ client, stream, clock: systemClock, name: 'damaged', timeoutMs: hangGuardMs, stallMs: hangGuardMs },
-    ...{ switchOver: undefined, stop: new AbortController().signal, onProgress() {}, onRetry() {}, note() {} },
+    client,
+    stream,
+    clock: systemClock,
+    name: 'damaged',
+    timeoutMs: hangGuardMs,
+    stallMs: hangGuardMs,
+    switchOver: undefined,
+    stop: new AbortController().signal,
+    onProgress() {},
+    onRetry() {},
+    note() {},
   });
   await t.rejects(moving, { code: 'CONFLICT', message: /KV_damaged counts 3 messages, but delivers 2/ });
 });

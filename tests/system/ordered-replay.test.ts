@@ -17,8 +17,12 @@ async function create(name: string, settings: RequestedBucketSettings = {}): Pro
 }
 
 const put = (revision: number, key: string, bytes = 1): ReplayedVersion => ({
-  ...{ revision, key, kind: KeyChange.Put, value: Buffer.alloc(bytes) },
-  ...{ writtenAtMs: 1000 * revision, expiresAtMs: 0 },
+  revision,
+  key,
+  kind: KeyChange.Put,
+  value: Buffer.alloc(bytes),
+  writtenAtMs: 1000 * revision,
+  expiresAtMs: 0,
 });
 
 const codesOf = (outcomes: readonly Settled<unknown>[]): unknown[] =>

@@ -36,7 +36,8 @@ const collector = createServer((request, response) => {
 await new Promise<void>((resolve) => collector.listen(0, '127.0.0.1', resolve));
 const { port } = collector.address() as AddressInfo;
 const cluster = await TestCluster.start({
-  ...{ nodes: 1, shards: 2 },
+  nodes: 1,
+  shards: 2,
   environment: { OTEL_EXPORTER_OTLP_ENDPOINT: `http://127.0.0.1:${port}` },
 });
 t.teardown(async () => {

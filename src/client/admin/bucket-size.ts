@@ -54,7 +54,9 @@ async function measure(
 ): Promise<BucketSize> {
   const deadlineMs = clock.nowMs() + timeoutMs;
   const options: ScanOptions = {
-    ...{ ...wanted, available: true, timeoutMs },
+    ...wanted,
+    available: true,
+    timeoutMs,
     ...(maxKeys !== undefined && { limit: maxKeys + 1 }),
     [timeLeft]: () => deadlineMs - clock.nowMs(),
   };

@@ -271,8 +271,11 @@ function jsonPage(message: BusMessage, subject: string): ChangePage {
     if (key === undefined) throw senseless(subject, 'an event has no key', false);
     const { op, revision, expiresAtMs, siblings, leased } = fields;
     return {
-      ...{ op: operationOf(op, subject), key, value: bytesOfField(fields, 'value') },
-      ...{ revision: Number(revision ?? 0), expiresAtMs: Number(expiresAtMs ?? 0) },
+      op: operationOf(op, subject),
+      key,
+      value: bytesOfField(fields, 'value'),
+      revision: Number(revision ?? 0),
+      expiresAtMs: Number(expiresAtMs ?? 0),
       ...(Array.isArray(siblings) ? { siblings: siblings.map((one) => bytesOfShown(one) ?? emptyBytes) } : {}),
       ...(leased === true && { isLeased: true as const }),
       ...(sequence && versionIn(fields)),

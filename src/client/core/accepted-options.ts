@@ -130,7 +130,9 @@ const takenByLeases = (more: Kinds): TakenOptions => {
   const known = knownOptions({
     ...kindsOfAll(Object.keys(conditions), notApplicableTo('a lease')),
     ...kindsOfAll(Object.keys(reading), unused),
-    ...{ ttlMs: notApplicableTo('an existing lease'), requestId: unused, ...timed },
+    ttlMs: notApplicableTo('an existing lease'),
+    requestId: unused,
+    ...timed,
     ...more,
   });
   return { withLeader: known, leaderless: known, either: known };
@@ -176,7 +178,9 @@ export const scanOptions = knownOptions(scanKinds);
 const notOfReplicas: OptionKind = notApplicableTo('a scan of specific replicas, which always has consistency one');
 export const replicaScanOptions = knownOptions({
   ...scanKinds,
-  ...{ consistency: notOfReplicas, available: notOfReplicas, snapshot: notOfReplicas },
+  consistency: notOfReplicas,
+  available: notOfReplicas,
+  snapshot: notOfReplicas,
 });
 /** Keys that are read together are always read linearizably. */
 export const togetherOptions = knownOptions({
@@ -188,7 +192,11 @@ export const transactionOptions = knownOptions({ requestId: text, ...timed });
 const notOfFinds: OptionKind = refused('applies only to scans; query an index with conditions instead');
 export const findOptions = knownOptions({
   ...scanKinds,
-  ...{ filter: notOfFinds, gte: notOfFinds, lt: notOfFinds, withExpiry: notOfFinds, withOver: notOfFinds },
+  filter: notOfFinds,
+  gte: notOfFinds,
+  lt: notOfFinds,
+  withExpiry: notOfFinds,
+  withOver: notOfFinds,
   snapshot: refused('applies only to scans, not to index queries'),
   ...finding,
 });

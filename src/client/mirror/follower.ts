@@ -375,7 +375,14 @@ export class Follower {
     const writer = `${this.writer}.${++this.writes}`;
     const tokens = { since: since && readable(since), told: told && readable(told) };
     const progress: Progress = {
-      ...{ writer, page, ...tokens, anchor, isCopying, floor: this.floors[shard], omitsLeased, sourceRevision },
+      writer,
+      page,
+      ...tokens,
+      anchor,
+      isCopying,
+      floor: this.floors[shard],
+      omitsLeased,
+      sourceRevision,
       ...((tokens.since !== since || tokens.told !== told) && { withLineage: { since, told } }),
       ...(this.isDiverged && { isDiverged: true }),
     };

@@ -36,7 +36,10 @@ function wantedSettings(options: BucketOptions): Partial<Settings> {
   const { ordered, description, metadata, ttl, compression, max_bytes, maxBucketSize } = options;
   const storage = options.storage ?? options.backingStore;
   const all = {
-    ...{ ordered, description, metadata, ttl },
+    ordered,
+    description,
+    metadata,
+    ttl,
     history: limitOf(options.history, 1),
     maxValueSize: limitOf(options.maxValueSize, -1),
     max_bytes: limitOf((max_bytes ?? 0) > 0 ? max_bytes : (maxBucketSize ?? max_bytes), -1),
@@ -72,9 +75,16 @@ function echoOf(wanted: Partial<Settings>, isOrdered: boolean, replication: numb
   const { storage = 'file', compression = false, replicas = replication, ttl = 0 } = wanted;
   if (storage === 'file' && !compression && replicas >= replication) return {};
   const config = {
-    ...{ storage, compression: compression ? 's2' : 'none', num_replicas: Math.min(replicas, replication) },
-    ...{ allow_direct: true, allow_rollup_hdrs: true, allow_msg_ttl: true, deny_delete: true, deny_purge: !isOrdered },
-    ...{ discard: 'new', max_age: ttl * 1_000_000 },
+    storage,
+    compression: compression ? 's2' : 'none',
+    num_replicas: Math.min(replicas, replication),
+    allow_direct: true,
+    allow_rollup_hdrs: true,
+    allow_msg_ttl: true,
+    deny_delete: true,
+    deny_purge: !isOrdered,
+    discard: 'new',
+    max_age: ttl * 1_000_000,
   };
   return { [echoEntry]: encodeEchoed(config) };
 }

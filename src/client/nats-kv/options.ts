@@ -221,8 +221,13 @@ export type KvWatchOptions = Writable<ExactOptionsOf<typeof watchOptions>>;
 
 /** The defaults of `@nats-io/kv`, for programs that spread them into their options. */
 export const defaultBucketOpts = (): Partial<KvOptions> => ({
-  ...{ history: 1, replicas: 1, storage: 'file', max_bytes: -1, maxValueSize: -1 },
-  ...{ timeout: 2000, codec: NoopKvCodecs() },
+  history: 1,
+  replicas: 1,
+  storage: 'file',
+  max_bytes: -1,
+  maxValueSize: -1,
+  timeout: 2000,
+  codec: NoopKvCodecs(),
 });
 
 /** What each call takes: every option may be absent or `undefined`. */

@@ -194,8 +194,12 @@ export class OrderedCalls {
     const { bucketId, key, revision, value } = progress;
     const plain = { ttlMs: 0, place: 0, maxValueBytes: 0, maxVersions: 0 };
     const copying = (kind: OperationKind, key: Key, value: Buffer): TransactionOperation => ({
-      ...{ ...plain, kind, value, maxVersions: history },
-      ...{ bucketId: bucket.id, key: storedKeyIn(bucket, keyBytes(key)) },
+      ...plain,
+      kind,
+      value,
+      maxVersions: history,
+      bucketId: bucket.id,
+      key: storedKeyIn(bucket, keyBytes(key)),
     });
     const thenDo = [
       { ...plain, kind: OperationKind.Put, bucketId, key, value },

@@ -123,7 +123,9 @@ export type CreateBucketOptions = BucketSettings & OptionsOf<typeof creating>;
 /** A modified `BucketInfo` can be passed back as settings, so its `name`, `ttlMs` and `mirror` are accepted too. */
 export const acceptedSettings = {
   ...bucketSettings,
-  ...{ name: { ...text, isUnused: true }, ttlMs: { ...number, isUnused: true }, mirror: unused },
+  name: { ...text, isUnused: true },
+  ttlMs: { ...number, isUnused: true },
+  mirror: unused,
 };
 
 export const knownAdministration = {

@@ -147,7 +147,10 @@ class KvService implements Service {
       isShardDown: () => waitsForLeader(client),
     });
     this.plain = new PlainRequests({
-      ...{ client, clock: this.clock, responder: this.responder, settle: this.onSettled },
+      client,
+      clock: this.clock,
+      responder: this.responder,
+      settle: this.onSettled,
       finish: (received, error) => this.finish(received, error),
     });
     this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits, this.responder.queued);
@@ -169,7 +172,9 @@ class KvService implements Service {
     });
     this.counters = new Map(this.served.map(({ endpoint, counter }) => [endpoint.name, counter]));
     this.named = new NamedRequests({
-      ...{ bus, cluster, nodeId },
+      bus,
+      cluster,
+      nodeId,
       mayAnswer: (subject) => this.responder.mayAnswer(subject),
       execute: (message) => {
         const served = this.servedAt(message);

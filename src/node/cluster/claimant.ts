@@ -44,8 +44,15 @@ const checks = {
   claim: {
     startId: required('a string', isText),
     phase: required('a string', isText),
-    ...{ clusterId: text, directoryId: text, host: text, directory: text, inResponseTo: text },
-    ...{ generation: count, epoch: count, incarnation: count, isStopping: flag },
+    clusterId: text,
+    directoryId: text,
+    host: text,
+    directory: text,
+    inResponseTo: text,
+    generation: count,
+    epoch: count,
+    incarnation: count,
+    isStopping: flag,
     pid: optional('a process id', isCount),
   },
 };

@@ -46,8 +46,12 @@ function surveyGroup(store: StateMachine, { shardId, replicaId, raft, damage }: 
   const { appliedIndex, appliedTerm } = store.places.positionOf(shardId);
   const lastIndex = Math.max(raft.status.persistedIndex, appliedIndex);
   return survey(store, shardId, raft.isRestoring ? [] : raft.unapplied, {
-    ...{ replicaId, term: raft.currentTerm, lastIndex, lastTerm: raft.term(lastIndex) ?? appliedTerm },
-    ...{ configuration: raft.configuration, isDamaged: damage !== undefined },
+    replicaId,
+    term: raft.currentTerm,
+    lastIndex,
+    lastTerm: raft.term(lastIndex) ?? appliedTerm,
+    configuration: raft.configuration,
+    isDamaged: damage !== undefined,
   });
 }
 
@@ -55,8 +59,12 @@ function surveyGroup(store: StateMachine, { shardId, replicaId, raft, damage }: 
 function surveyState(store: StateMachine, shardId: ShardId): SurveyedReplica {
   const { appliedIndex, appliedTerm, configuration } = store.places.positionOf(shardId);
   return survey(store, shardId, [], {
-    ...{ replicaId: noReplica, term: appliedTerm, lastIndex: appliedIndex, lastTerm: appliedTerm },
-    ...{ configuration, isDamaged: store.damage.reasonOf(shardId) !== undefined },
+    replicaId: noReplica,
+    term: appliedTerm,
+    lastIndex: appliedIndex,
+    lastTerm: appliedTerm,
+    configuration,
+    isDamaged: store.damage.reasonOf(shardId) !== undefined,
   });
 }
 

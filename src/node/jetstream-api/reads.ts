@@ -41,8 +41,16 @@ export type MessageQuery = {
 };
 
 const queryFields: FieldTypes = {
-  ...{ last_by_subj: 'text', seq: 'count', next_by_subj: 'text', start_time: 'time', no_hdr: 'flag' },
-  ...{ batch: 'count', max_bytes: 'number', multi_last: 'texts', up_to_seq: 'count', up_to_time: 'time' },
+  last_by_subj: 'text',
+  seq: 'count',
+  next_by_subj: 'text',
+  start_time: 'time',
+  no_hdr: 'flag',
+  batch: 'count',
+  max_bytes: 'number',
+  multi_last: 'texts',
+  up_to_seq: 'count',
+  up_to_time: 'time',
 };
 
 export function queryOf(body: Body): MessageQuery | Refusal {

@@ -95,8 +95,14 @@ async function createStream(asking: HandlerParts, stream: string, body: Body): P
 async function accountInfo(asking: HandlerParts): Promise<object> {
   const { domain } = asking;
   const limits = {
-    ...{ max_memory: -1, max_storage: -1, max_streams: -1, max_consumers: -1, max_ack_pending: -1 },
-    ...{ memory_max_stream_bytes: -1, storage_max_stream_bytes: -1, max_bytes_required: false },
+    max_memory: -1,
+    max_storage: -1,
+    max_streams: -1,
+    max_consumers: -1,
+    max_ack_pending: -1,
+    memory_max_stream_bytes: -1,
+    storage_max_stream_bytes: -1,
+    max_bytes_required: false,
   };
   const usage = { memory: 0, storage: 0, reserved_memory: 0, reserved_storage: 0 };
   const streams = streamsIn((await asking.client.map()).map).length;

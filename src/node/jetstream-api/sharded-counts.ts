@@ -77,8 +77,11 @@ export class ShardedCounts {
     const live = new Set<number>(map.buckets.map((bucket) => bucket.id));
     for (const known of this.buckets.keys()) if (!live.has(known)) this.buckets.delete(known);
     const counted = {
-      ...{ known: { keys: 0, bytes: 0 }, isWhole: false, running: undefined },
-      ...{ allowedFromMs: -Infinity, slowUntilMs: -Infinity },
+      known: { keys: 0, bytes: 0 },
+      isWhole: false,
+      running: undefined,
+      allowedFromMs: -Infinity,
+      slowUntilMs: -Infinity,
     };
     this.buckets.set(id, counted);
     return counted;

@@ -85,9 +85,13 @@ async function stateOf({ ordered }: StreamParts, bucket: OrderedBucket): Promise
     const firstRevision = first?.revision ?? (skipped && skipped + 1);
     const gaps = versions === 0 ? 0 : revision - firstRevision + 1 - versions;
     state = {
-      ...{ ...emptyState, messages: versions, bytes },
-      ...{ first_seq: firstRevision, first_ts: timeOf(first?.writtenAtMs) },
-      ...{ last_seq: revision, last_ts: timeOf(writtenAtMs) },
+      ...emptyState,
+      messages: versions,
+      bytes,
+      first_seq: firstRevision,
+      first_ts: timeOf(first?.writtenAtMs),
+      last_seq: revision,
+      last_ts: timeOf(writtenAtMs),
       ...(keys > 0 && { num_subjects: keys }),
       ...(gaps > 0 && { num_deleted: gaps }),
     };

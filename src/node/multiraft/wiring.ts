@@ -125,7 +125,14 @@ export function buildRequestPath(shared: Shared, { peers }: WithPeers, { leaderl
   const stepJudge = new StepValidator(shared);
   const operations = new OperationServer({
     ...shared,
-    ...{ judge, stepJudge, answers, writes, reads, followerReads, leaderless, bounds },
+    judge,
+    stepJudge,
+    answers,
+    writes,
+    reads,
+    followerReads,
+    leaderless,
+    bounds,
   });
   const readIndexes = new ReadIndexes({ ...shared, reads, termChecks });
   const changes = new ChangeServer({ ...shared, reads, peers });
@@ -202,7 +209,12 @@ export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: Ho
   const { termChecks, followerReads, rollback, damage, comparisons, placement, snapshots } = built;
   const { trimmer, bucketDrops, uniqueRules, splitNews, announcer, homes } = built;
   const turns = new TurnLoop({
-    ...{ clock, logger, groups, wal, store, snapshots },
+    clock,
+    logger,
+    groups,
+    wal,
+    store,
+    snapshots,
     links: peers,
     beforeVote: (node) => hooks.leaderless()?.poll.beforeVote(node),
     subscribers: {
@@ -220,8 +232,24 @@ export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: Ho
   });
   // Local faults are detected before those of peers, and both before replicas and leaders are moved.
   const duties = [
-    ...[trimmer, disks, damage, peers, termChecks, readIndexes, changes, leases, bucketDrops, comparisons, placement],
-    ...[lockResolver, writes, uniqueRules, splitNews, new LostSplitProposer(shared), bounds, built.scanSnapshots],
+    trimmer,
+    disks,
+    damage,
+    peers,
+    termChecks,
+    readIndexes,
+    changes,
+    leases,
+    bucketDrops,
+    comparisons,
+    placement,
+    lockResolver,
+    writes,
+    uniqueRules,
+    splitNews,
+    new LostSplitProposer(shared),
+    bounds,
+    built.scanSnapshots,
     built.retention,
   ];
   const ticker = new Ticker({ clock, groups, peers, duties });
@@ -239,8 +267,20 @@ export function buildAdministration(shared: Shared, built: WithEventLoop, hooks:
   const slowDisks = (): readonly SlowDiskOf[] => disks.slowOnes;
   const admin = new AdminServer({
     ...shared,
-    ...{ replicas, system, leases, changes, backups, comparisons, onOutvoted, slowDisks },
-    ...{ compareLeaderless, status, traffic, mirrors, recovery, scanSnapshots: built.scanSnapshots },
+    replicas,
+    system,
+    leases,
+    changes,
+    backups,
+    comparisons,
+    onOutvoted,
+    slowDisks,
+    compareLeaderless,
+    status,
+    traffic,
+    mirrors,
+    recovery,
+    scanSnapshots: built.scanSnapshots,
   });
   const mapServer = new MapServer({ ...shared, hasStrays: hooks.hasStrays });
   return { backups, system, admin, mapServer };
@@ -296,10 +336,35 @@ export function counterSourcesOf(parts: HostParts, all: Components): Counting[] 
     },
   };
   return [
-    ...[caches, all.rollback, all.turns, all.inbox, all.reads, all.writes, all.leases, all.answers, all.operations],
-    ...[all.scans, all.changes, all.readIndexes, all.peers, all.outbox, all.trimmer, all.sweeper, all.snapshots],
-    ...[all.replicas, all.disks, all.damage, all.comparisons, all.announcer, all.lockResolver, all.backups, all.bounds],
-    ...[all.termChecks, all.followerReads, all.scanSnapshots, all.retention],
+    caches,
+    all.rollback,
+    all.turns,
+    all.inbox,
+    all.reads,
+    all.writes,
+    all.leases,
+    all.answers,
+    all.operations,
+    all.scans,
+    all.changes,
+    all.readIndexes,
+    all.peers,
+    all.outbox,
+    all.trimmer,
+    all.sweeper,
+    all.snapshots,
+    all.replicas,
+    all.disks,
+    all.damage,
+    all.comparisons,
+    all.announcer,
+    all.lockResolver,
+    all.backups,
+    all.bounds,
+    all.termChecks,
+    all.followerReads,
+    all.scanSnapshots,
+    all.retention,
     ...(parts.memory === undefined ? [] : [parts.memory]),
   ];
 }

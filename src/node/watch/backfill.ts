@@ -233,7 +233,11 @@ export class Backfill {
       ...(last === undefined ? {} : { gte: keyAfter(last) }),
       // Expired keys are included: a watcher with an older value must learn that the newer one has expired, by
       // whichever node's clock.
-      ...{ keysOnly: !isFirst, withExpiry: true, withOver: !isFirst, limit: keysPerScan, ...this.scanOptions },
+      keysOnly: !isFirst,
+      withExpiry: true,
+      withOver: !isFirst,
+      limit: keysPerScan,
+      ...this.scanOptions,
     });
   }
 

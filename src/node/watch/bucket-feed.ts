@@ -242,13 +242,12 @@ export class BucketFeed {
     // A leader that has been silent is asked to respond at once, which shows sooner whether it is alive.
     const request = {
       ...requestFor(shards),
-      ...{
-        waitMs: shards.every((shard) => this.canWait(shard)) ? waitMs : 0,
-        isFresh: false,
-        removals: false,
-        isOver: false,
-        bucketId,
-      },
+
+      waitMs: shards.every((shard) => this.canWait(shard)) ? waitMs : 0,
+      isFresh: false,
+      removals: false,
+      isOver: false,
+      bucketId,
     };
     const hear = (answer: ChangesAnswer): void => {
       this.takeAll(request, answer.shards);

@@ -204,8 +204,13 @@ export class Cursor {
     const node = leaders.of(shardId);
     if (node === undefined) return undefined;
     const answer = await questions.ask(node, {
-      ...{ shards: [shardId], since: [revision + 1], waitMs: 0, isFresh: false },
-      ...{ removals: true, isOver: false, bucketId: this.query.bucket.id },
+      shards: [shardId],
+      since: [revision + 1],
+      waitMs: 0,
+      isFresh: false,
+      removals: true,
+      isOver: false,
+      bucketId: this.query.bucket.id,
     });
     const told = answer?.shards[0];
     if (answer === undefined || answer.notLed.length > 0) leaders.noteWrong(shardId, node, undefined);
@@ -292,7 +297,10 @@ export class Cursor {
     this.lacksNumbers = found !== undefined && numbers === undefined && !this.mayLackNumbers;
     const isAhead = ahead.some((revision, at) => revision > (since[at] as number));
     const place = {
-      ...{ bucketId: this.query.bucket.id, selection: this.query.selectionNumber, since, reading },
+      bucketId: this.query.bucket.id,
+      selection: this.query.selectionNumber,
+      since,
+      reading,
       ahead: isAhead ? ahead : undefined,
       isAheadUnsent: isAhead && !this.mayHaveAhead,
       isTold: isCaughtUp,

@@ -107,10 +107,29 @@ const milliseconds = /Ms$/;
 
 /** The first release exported these counters as gauges. The gauges remain, alongside the counters. */
 const releasedAsGauges: ReadonlySet<string> = new Set([
-  ...['batches', 'deletes', 'diskStalls', 'envelopesReceived', 'envelopesSent', 'expiredReclaimed', 'gets', 'logTrims'],
-  ...['puts', 'raftMessagesDropped', 'raftMessagesSent', 'readIndexRequests', 'refused', 'replicasRebuilt'],
-  ...['replicasRemoved', 'resultMessages', 'results', 'scans', 'snapshotBytesReceived', 'snapshotBytesSent'],
-  ...['snapshotsInstalled', 'snapshotsSent', 'turns'],
+  'batches',
+  'deletes',
+  'diskStalls',
+  'envelopesReceived',
+  'envelopesSent',
+  'expiredReclaimed',
+  'gets',
+  'logTrims',
+  'puts',
+  'raftMessagesDropped',
+  'raftMessagesSent',
+  'readIndexRequests',
+  'refused',
+  'replicasRebuilt',
+  'replicasRemoved',
+  'resultMessages',
+  'results',
+  'scans',
+  'snapshotBytesReceived',
+  'snapshotBytesSent',
+  'snapshotsInstalled',
+  'snapshotsSent',
+  'turns',
 ]);
 
 function noteCounts({ counters }: NodeStatus, { gauge, counter }: MetricSink): void {

@@ -186,8 +186,12 @@ export class Stream {
     const { name, config, ts } = await this.call<ConsumerInfo>(`CONSUMER.CREATE.${this.name}`, {
       stream_name: this.name,
       config: {
-        ...{ deliver_policy: 'by_start_sequence', opt_start_seq: after + 1, ack_policy: 'none' },
-        ...{ inactive_threshold: consumerIdleMs * nanosPerMs, mem_storage: true, num_replicas: 1 },
+        deliver_policy: 'by_start_sequence',
+        opt_start_seq: after + 1,
+        ack_policy: 'none',
+        inactive_threshold: consumerIdleMs * nanosPerMs,
+        mem_storage: true,
+        num_replicas: 1,
       },
     });
     const maxBatch = Math.min(config.max_batch || maxPageMessages, maxPageMessages);

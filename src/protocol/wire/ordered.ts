@@ -38,8 +38,17 @@ export type BucketHead = {
 };
 
 export const emptyHead: BucketHead = {
-  ...{ revision: 0, writtenAtMs: 0, versions: 0, keys: 0, bytes: 0 },
-  ...{ droppedUpTo: 0, droppedAt: 0, vanishedAt: 0, vanishedAfter: 0, replayedUpTo: 0, trimmedAt: 0 },
+  revision: 0,
+  writtenAtMs: 0,
+  versions: 0,
+  keys: 0,
+  bytes: 0,
+  droppedUpTo: 0,
+  droppedAt: 0,
+  vanishedAt: 0,
+  vanishedAfter: 0,
+  replayedUpTo: 0,
+  trimmedAt: 0,
 };
 
 /** A point in the history of the bucket's shard (`failover-log.ts`). With the number 0, only the revision is checked. */

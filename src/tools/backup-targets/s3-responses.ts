@@ -20,14 +20,23 @@ export type S3Refusal = {
 export const notS3 = 'the response is not an S3 response; check AWS_ENDPOINT_URL';
 
 const transientCodes = new Set([
-  ...['RequestTimeout', 'OperationAborted', 'ConditionalRequestConflict', 'SlowDown', 'InternalError'],
+  'RequestTimeout',
+  'OperationAborted',
+  'ConditionalRequestConflict',
+  'SlowDown',
+  'InternalError',
   // The body was damaged in transit.
-  ...['IncompleteBody', 'BadDigest', 'XAmzContentSHA256Mismatch'],
+  'IncompleteBody',
+  'BadDigest',
+  'XAmzContentSHA256Mismatch',
 ]);
 const expiredCodes = new Set(['ExpiredToken', 'ExpiredTokenException', 'TokenRefreshRequired']);
 const invalidKeyCodes = new Set(['InvalidToken', 'InvalidTokenId', 'InvalidAccessKeyId']);
 const regionCodes = new Set([
-  ...['AuthorizationHeaderMalformed', 'IllegalLocationConstraintException', 'InvalidRegion', 'InvalidRegionName'],
+  'AuthorizationHeaderMalformed',
+  'IllegalLocationConstraintException',
+  'InvalidRegion',
+  'InvalidRegionName',
 ]);
 const configCodes = new Set(['InvalidBucketName', 'KeyTooLongError', 'XMinioInvalidObjectName']);
 

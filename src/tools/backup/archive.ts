@@ -267,7 +267,12 @@ export class Archive {
     const about = { ...moment.manifest, id, takenAtMs, bases: [last.id], isLedAlone: true };
     const unfinished = await Unfinished.begin(memory, about, cut);
     const contents = {
-      ...{ client, clock, signal, store: memory, retryTimeoutMs, isLedAlone: true },
+      client,
+      clock,
+      signal,
+      store: memory,
+      retryTimeoutMs,
+      isLedAlone: true,
       onRecords: () => {},
       onShard: () => {},
     };

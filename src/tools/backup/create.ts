@@ -170,7 +170,11 @@ async function finish(parts: CreateParts, unfinished: Unfinished, isGoneOnWith: 
   if (pace !== undefined) signal.addEventListener('abort', () => pace.close(), { once: true });
   const progress = { shards: unfinished.cut.copies.length, shardsDone: 0, records: 0, isGoneOnWith };
   const contents: ContentsParts = {
-    ...{ client, clock, signal, store, pace },
+    client,
+    clock,
+    signal,
+    store,
+    pace,
     onRecords(records) {
       progress.records += records;
       onProgress({ ...progress });

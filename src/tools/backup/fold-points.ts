@@ -96,12 +96,14 @@ async function foldInto(parts: FoldParts, chain: Chain, base: Manifest, last: Ma
   }
   const about = { ...last, version: formatVersion, bases: [base.id, ...(base.bases ?? [])] };
   const noted = await Unfinished.begin(new MemoryStorage(notesBytes), about, {
-    ...{ name: id, takenAtMs: last.takenAtMs },
+    name: id,
+    takenAtMs: last.takenAtMs,
     copies: [],
   });
   const silentNodes = await copyLeaderless({ ...parts, onRecords: () => {} }, noted);
   const manifest = {
-    ...{ ...about, whole: { arcs: [], buckets: wholeBuckets(base, last.buckets) } },
+    ...about,
+    whole: { arcs: [], buckets: wholeBuckets(base, last.buckets) },
     ...(silentNodes.length === 0 ? {} : { silentNodes }),
     files: [...(await files.finish()), ...noted.manifest.files],
   };

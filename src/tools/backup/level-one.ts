@@ -146,9 +146,18 @@ export async function createLevelOneBackup(parts: LevelOneParts): Promise<Manife
     const files = await copyBuckets(parts, { id, buckets }, found);
     checkSameCluster(identityOf(map), identityOf((await parts.client.map()).map));
     const manifest: Manifest = {
-      ...{ format: 'ringraft-backup', version: levelOneFormatVersion, consistency: 'one' },
-      ...{ id, cluster, ...identityOf(map), takenAtMs, shards: map.shards.length, revision: found.revision + 1 },
-      ...{ buckets, settings: keptSettings(map.settings), files },
+      format: 'ringraft-backup',
+      version: levelOneFormatVersion,
+      consistency: 'one',
+      id,
+      cluster,
+      ...identityOf(map),
+      takenAtMs,
+      shards: map.shards.length,
+      revision: found.revision + 1,
+      buckets,
+      settings: keptSettings(map.settings),
+      files,
       ...(survivors.missing.length > 0 && { missing: survivors.missing }),
       ...(found.leasedLeftOut > 0 && { leasedLeftOut: found.leasedLeftOut }),
       ...(found.silentNodes.size > 0 && { silentNodes: [...found.silentNodes].sort() }),

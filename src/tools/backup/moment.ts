@@ -56,8 +56,11 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
     const { takenAtMs, copies } = cut;
     const buckets = bucketsOf(map).map(shownBucket);
     const manifest = {
-      ...{ format: 'ringraft-backup' as const, version: fullFormatVersion },
-      ...{ cluster, ...identity, cut: cut.name },
+      format: 'ringraft-backup' as const,
+      version: fullFormatVersion,
+      cluster,
+      ...identity,
+      cut: cut.name,
       ...(generation !== undefined && { generation }),
       takenAtMs,
       shards: copies.length,

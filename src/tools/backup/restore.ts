@@ -271,7 +271,9 @@ function settingsOf(bucket: ShownBucket, replication: number): RequestedBucketSe
   const writeQuorum = Math.min(bucket.writeQuorum ?? replication, replication);
   const readQuorum = Math.min(bucket.readQuorum ?? replication, replication);
   return {
-    ...{ ...common, writeQuorum, readQuorum },
+    ...common,
+    writeQuorum,
+    readQuorum,
     ...(merge === undefined ? {} : { merge }),
     ...(strict === undefined ? {} : { strict }),
   };

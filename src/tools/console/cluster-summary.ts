@@ -106,7 +106,11 @@ const bucketNews = ({
   ordered,
   mirror,
 }: MapBucket): BucketSummary => ({
-  ...{ name, mode, ttlMs, history, merge: merging?.kind ?? null },
+  name,
+  mode,
+  ttlMs,
+  history,
+  merge: merging?.kind ?? null,
   indexes: indexes.map((index) => index.name),
   isOrdered: ordered === true,
   source: mirror === undefined ? null : `${mirror.bucket} of ${mirror.from}`,
@@ -117,8 +121,11 @@ const busyNews = ({ keys, advice }: BusyKeys): HotKeysSummary => ({
   keys: keys
     .filter(({ readsPerSecond, writesPerSecond }) => readsPerSecond + writesPerSecond >= 1)
     .map(({ key, bucket, readsPerSecond, writesPerSecond }) => ({
-      ...{ id: key.toString('base64url'), name: keyName(key), bucket },
-      ...{ reads: Math.round(readsPerSecond), writes: Math.round(writesPerSecond) },
+      id: key.toString('base64url'),
+      name: keyName(key),
+      bucket,
+      reads: Math.round(readsPerSecond),
+      writes: Math.round(writesPerSecond),
     })),
   advice,
 });
@@ -128,7 +135,11 @@ function moveNews(move: MoveView, { shards }: ClusterHealth, statuses: readonly 
   const snapshot = snapshotProgressOf(move, statuses) ?? null;
   const partOfLog = progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex));
   return {
-    ...{ shard: shardId, from, to, phase, snapshot },
+    shard: shardId,
+    from,
+    to,
+    phase,
+    snapshot,
     ...(move.stuck === undefined ? {} : { stuck: move.stuck }),
     isBlocked: shards.some(({ shard, state }) => shard.id === shardId && state === 'noMajority'),
     part: snapshot === null ? partOfLog : copiedPartOf(snapshot),

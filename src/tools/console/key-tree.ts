@@ -40,8 +40,11 @@ function entryOf({ first, prefix, keys }: Group, parentBytes: number): TreeEntry
     return { type: 'key', id: first.toString('base64url'), label };
   }
   return {
-    ...{ type: 'folder', id: prefix.toString('base64url'), label: keyName(prefix.subarray(parentBytes)) },
-    ...{ keys: Math.min(keys, maxCountedKeys), hasMore: keys > maxCountedKeys },
+    type: 'folder',
+    id: prefix.toString('base64url'),
+    label: keyName(prefix.subarray(parentBytes)),
+    keys: Math.min(keys, maxCountedKeys),
+    hasMore: keys > maxCountedKeys,
   };
 }
 

@@ -25,7 +25,9 @@ export async function sendKeys(
   const asked = {
     prefix: Buffer.from(prefix),
     ...(after === undefined ? {} : { gte: keyAfter(keyOf(after)) }),
-    ...{ limit: pageKeys + 1, withExpiry: true, timeoutMs },
+    limit: pageKeys + 1,
+    withExpiry: true,
+    timeoutMs,
   };
   for await (const item of client.scan(bucket, asked)) {
     more = rows.length === pageKeys || bytes > maxPageBytes;

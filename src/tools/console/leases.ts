@@ -57,7 +57,9 @@ export async function listLeases(parts: ConsoleParts, { bucket, text = '' }: Que
   return {
     locks: await Promise.all(shown),
     leases: others.slice(0, maxShownLeases),
-    ...{ lockCount: locks.size, leaseCount: others.length, total: all.length },
+    lockCount: locks.size,
+    leaseCount: others.length,
+    total: all.length,
     warnings: [
       ...(silent.length > 0 ? [`No response from ${silent.join(', ')}: leases may be missing.`] : []),
       ...(isCut ? ['The list is incomplete: a node has too many leases to list them all.'] : []),

@@ -32,8 +32,15 @@ export async function listSlowOperations({ client }: ConsoleParts): Promise<Slow
     const { tookMs, atMs, node } = one;
     const key = Buffer.from(one.key, 'base64');
     return {
-      ...{ tookMs, atMs, node, shard: one.shardId, operation: nameOfKind(one.kind), steps: mainStepsOf(one) },
-      ...{ bucket: bucketNameIn(map, one.bucketId), id: key.toString('base64url'), name: keyName(key) },
+      tookMs,
+      atMs,
+      node,
+      shard: one.shardId,
+      operation: nameOfKind(one.kind),
+      steps: mainStepsOf(one),
+      bucket: bucketNameIn(map, one.bucketId),
+      id: key.toString('base64url'),
+      name: keyName(key),
     };
   });
   return { operations, silent };

@@ -57,7 +57,10 @@ export function previewOf(value: Buffer): string {
 }
 
 export const keyVersion = ({ revision, op, value, writtenAtMs }: KeptVersion): KeyVersion => ({
-  ...{ revision, op, bytes: value.length, preview: previewOf(value) },
+  revision,
+  op,
+  bytes: value.length,
+  preview: previewOf(value),
   writtenAtMs: writtenAtMs ?? null,
 });
 

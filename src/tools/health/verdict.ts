@@ -236,7 +236,11 @@ export const headlineOf = ({ state, sentence, margin }: Verdict): string =>
 export function verdictOf(health: ClusterHealth, problems: readonly string[] = []): Verdict {
   const { map, nodes, shards, system, expectedNodes } = health;
   const seen: Seen = {
-    ...{ health, map, nodes, shards, system },
+    health,
+    map,
+    nodes,
+    shards,
+    system,
     buckets: map.buckets.filter(({ isRemoved }) => !isRemoved),
     up: nodes.filter(({ state }) => state === 'up').map(({ id }) => id),
     away: nodes.filter(({ id, state }) => state !== 'up' && expectedNodes.includes(id)),

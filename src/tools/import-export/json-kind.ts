@@ -24,8 +24,20 @@ const memberOf = (members: readonly Member[], wanted: string): string | undefine
 
 /** The fields of `consul kv export` (`impexp.Entry`), then those of the HTTP API (`api.KVPair`). */
 export const consulFields: readonly string[] = [
-  ...['key', 'flags', 'value', 'namespace', 'partition'],
-  ...['Key', 'Flags', 'Value', 'Namespace', 'Partition', 'LockIndex', 'CreateIndex', 'ModifyIndex', 'Session'],
+  'key',
+  'flags',
+  'value',
+  'namespace',
+  'partition',
+  'Key',
+  'Flags',
+  'Value',
+  'Namespace',
+  'Partition',
+  'LockIndex',
+  'CreateIndex',
+  'ModifyIndex',
+  'Session',
 ];
 
 /** The fields of etcd's `RangeResponse`, `ResponseHeader` and `KeyValue`. */

@@ -163,8 +163,16 @@ export function balancedLines(source: Text, from: number): Extent | undefined {
  * by a literal tab or line feed.
  */
 const escapes: Readonly<Record<string, string>> = {
-  ...{ b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v', 0: '\0' },
-  ...{ '\\': '\\', '\n': '\n', '\t': '\t' },
+  b: '\b',
+  f: '\f',
+  n: '\n',
+  r: '\r',
+  t: '\t',
+  v: '\v',
+  0: '\0',
+  '\\': '\\',
+  '\n': '\n',
+  '\t': '\t',
 };
 
 export const nullMark = '\\N';

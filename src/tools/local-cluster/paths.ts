@@ -4,8 +4,16 @@ import { join } from 'node:path';
 import { keepOutOfGit } from '../../base/index.js';
 
 const stateEntries = [
-  ...['/data/', '/logs/', '/brokers/', '/faults/', '/broker.conf'],
-  ...['/cluster.json', '/cluster.config.json', '/founded.json', '/membership.json', '/address.json'],
+  '/data/',
+  '/logs/',
+  '/brokers/',
+  '/faults/',
+  '/broker.conf',
+  '/cluster.json',
+  '/cluster.config.json',
+  '/founded.json',
+  '/membership.json',
+  '/address.json',
 ];
 
 /** Creates the state directory if necessary, and keeps its content out of git. */

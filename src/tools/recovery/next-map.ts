@@ -68,7 +68,10 @@ export class NextMap {
       // branch.
       branches: withBranch(old.branches, [old.epoch + 1, random.nextU32() || 1]),
       recovery: {
-        ...{ generation: generationOf(old) + 1, atMs: wallMs, fromEpoch: old.epoch, survivors },
+        generation: generationOf(old) + 1,
+        atMs: wallMs,
+        fromEpoch: old.epoch,
+        survivors,
         lost: [...new Set([...(old.recovery?.lost ?? []), ...plan.lost])],
         revision: this.firstRevision(),
         shardCount: old.shards.length,

@@ -87,7 +87,9 @@ export class Planner {
     const isChanged = ({ outcome, shard }: ShardPlan): boolean =>
       outcome === 'lost' ? shard.isLost !== true || lost.length > 0 : outcome !== 'majority';
     return {
-      ...{ survey, lost, shards },
+      survey,
+      lost,
+      shards,
       prepared: [...sources].flatMap(({ prepared }) => prepared),
       preparedCount: [...sources].reduce((sum, { preparedCount }) => sum + preparedCount, 0),
       unknownBucketId: this.unknownBucketId(),

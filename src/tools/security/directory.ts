@@ -264,7 +264,11 @@ function writeClientConfig(files: SecureFiles, state: SecurityState, clusterConf
     tls: { caFile: fileNames.authority },
   };
   const told = { node: { ...shared, dataDirectory, jetstreamLeafServers }, admin: shared }[user as string] ?? {
-    ...{ cluster, subjectPrefix, jetstreamDomain, nodes, replication },
+    cluster,
+    subjectPrefix,
+    jetstreamDomain,
+    nodes,
+    replication,
   };
   files.write(configFileOf(user), `${JSON.stringify({ ...told, nats }, null, 2)}\n`);
 }

@@ -69,7 +69,10 @@ export const nodePermissions = (roots: SubjectRoots): Permissions => ({
     ...jetStreamSubjects({ jetstreamDefault: roots.jetstreamDefault }, 'INFO'),
   ],
   subscribe: [
-    ...[`_kv.${roots.cluster}.>`, `${roots.subjectPrefix}.>`, '$SRV.>', ownInbox('node')],
+    `_kv.${roots.cluster}.>`,
+    `${roots.subjectPrefix}.>`,
+    '$SRV.>',
+    ownInbox('node'),
     ...domainSubjects(roots, ['>']),
   ],
 });

@@ -211,7 +211,9 @@ export function catalogue(options: CatalogueOptions = usualOptions): readonly Wo
       ['put', 'get'].map((name) => shardedOf(shards, singleOf(name, usualInFlight, usualBytes, options))),
     ),
     ...keysOf(options),
-    ...[watchOf(1, 1), watchOf(64, 1), watchOf(1, 1000)],
+    watchOf(1, 1),
+    watchOf(64, 1),
+    watchOf(1, 1000),
   ];
 }
 
@@ -230,10 +232,23 @@ const headlineNames = ['put@1', 'put@16', 'put@256', 'get@1', 'get@256', 'ycsb-a
 
 /** A broad selection, for the report in docs/internals/benchmarks.md. */
 const pageNames = [
-  ...['put@1', 'put@16', 'put@256', 'put@1024', 'put@256/4KiB', 'put@64/64KiB'],
-  ...['get@1', 'get@256', 'stale-get@256', 'batch-put@16', 'batch-get@16'],
-  ...['ycsb-a@256', 'ycsb-b@256', 'ycsb-e@64', 'shards-512/put@256'],
-  ...['txn', 'watch'],
+  'put@1',
+  'put@16',
+  'put@256',
+  'put@1024',
+  'put@256/4KiB',
+  'put@64/64KiB',
+  'get@1',
+  'get@256',
+  'stale-get@256',
+  'batch-put@16',
+  'batch-get@16',
+  'ycsb-a@256',
+  'ycsb-b@256',
+  'ycsb-e@64',
+  'shards-512/put@256',
+  'txn',
+  'watch',
 ];
 
 /**

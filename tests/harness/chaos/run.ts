@@ -220,13 +220,11 @@ export class ChaosRun {
     const connections = new Map<string, ChangesConnection>();
     for (const host of hosts) connections.set(host, await watched.connect(host));
     return new Watches({
-      ...{
-        ground,
-        connections,
-        bucket: watched.name,
-        bucketTtlMs: watched.ttlMs,
-        rate: rates?.watch ?? defaultRates.watch,
-      },
+      ground,
+      connections,
+      bucket: watched.name,
+      bucketTtlMs: watched.ttlMs,
+      rate: rates?.watch ?? defaultRates.watch,
       nowMs: () => stampOf(clock, startedMs),
       record: (hearing) => this.recorder.line(hearing),
       faults: () => this.started().availability.faults,
@@ -242,7 +240,10 @@ export class ChaosRun {
     const { contend, clock, rates } = this.options;
     assert(contend !== undefined, 'the workload lock has clients of its own');
     return new Locks({
-      ...{ ground, contend, record, rate: rates?.lock ?? defaultRates.lock },
+      ground,
+      contend,
+      record,
+      rate: rates?.lock ?? defaultRates.lock,
       nowMs: () => stampOf(clock, startedMs),
       note: (operation) => this.recorder.line(operation),
     });
@@ -259,7 +260,11 @@ export class ChaosRun {
     const ringTag = map.buckets.find(({ name }) => name === bucket?.name)?.ringTag;
     assert(bucket !== undefined && ringTag !== undefined, 'the workload jetstream has an ordered bucket of its own');
     return JetStreamWorkload.open({
-      ...{ ground, bucket, hosts, record, rate: rates?.jetstream ?? defaultRates.jetstream },
+      ground,
+      bucket,
+      hosts,
+      record,
+      rate: rates?.jetstream ?? defaultRates.jetstream,
       shard: ground.shards.ofOrdered(ringTag),
       nowMs: () => stampOf(clock, startedMs),
       note: (hearing) => this.recorder.line(hearing),

@@ -8,7 +8,9 @@ import type { ClusterView } from '../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 
 const options = {
-  ...{ spares: 2, shards: 2, seeds: [1] },
+  spares: 2,
+  shards: 2,
+  seeds: [1],
   management: { maxMoves: 1 },
   limits: { retainedLogBytes: 0, trimEveryBytes: 1000 },
 };

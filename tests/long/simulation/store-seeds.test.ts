@@ -20,8 +20,18 @@ test.serial(
 );
 
 const strayVariants = [
-  ...['before-founding', 'during-founding', 'after-founding', 'same-name', 'other-name', 'minority', 'majority'],
-  ...['higher-epoch', 'with-hints', 'later-generation', 'level-15', 'withdrawn'],
+  'before-founding',
+  'during-founding',
+  'after-founding',
+  'same-name',
+  'other-name',
+  'minority',
+  'majority',
+  'higher-epoch',
+  'with-hints',
+  'later-generation',
+  'level-15',
+  'withdrawn',
 ].map((variant) => `stray-${variant}`);
 
 test.serial(

@@ -23,8 +23,21 @@ const env = { NATS_URL: '' };
 function startAutoscaler(cwd: string) {
   const kvctl = `${shellWord(process.execPath)} ${shellWord(kvctlPath)} --timeout 60s`;
   const args = [
-    ...['autoscale', '--min', '3', '--max', '5', '--target-ops', '100', '--grow-after', '1s', '--shrink-after', '1s'],
-    ...['--add', `${kvctl} node add "$KV_NODE" --zone "$KV_ZONE"`, '--remove', `${kvctl} node stop "$KV_NODE"`],
+    'autoscale',
+    '--min',
+    '3',
+    '--max',
+    '5',
+    '--target-ops',
+    '100',
+    '--grow-after',
+    '1s',
+    '--shrink-after',
+    '1s',
+    '--add',
+    `${kvctl} node add "$KV_NODE" --zone "$KV_ZONE"`,
+    '--remove',
+    `${kvctl} node stop "$KV_NODE"`,
   ];
   const child = spawn(process.execPath, [kvctlPath, ...args, '--timeout', '60s'], {
     cwd,

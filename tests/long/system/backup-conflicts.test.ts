@@ -87,8 +87,13 @@ t.test('an interrupted backup is resumed, and does not count as a backup until t
   };
   const take = (ending: AbortController, onProgress: (progress: BackupProgress) => void) =>
     createBackup({
-      ...{ client, cluster: 'test', clock: systemClock, random: systemRandom, store: storage },
-      ...{ signal: ending.signal, onProgress },
+      client,
+      cluster: 'test',
+      clock: systemClock,
+      random: systemRandom,
+      store: storage,
+      signal: ending.signal,
+      onProgress,
     });
   const broken = new AbortController();
   await t.rejects(

@@ -116,8 +116,13 @@ t.test('a shard that has forgotten its removals is copied in full, and its older
     Array.from({ length: 100 }, (_, at) => `key-${at * 3}`),
   );
   const { bases, whole } = await createBackup({
-    ...{ client: forgetful, cluster: 'test', clock: systemClock, random: systemRandom, store: storage },
-    ...{ signal: new AbortController().signal, onProgress: () => {} },
+    client: forgetful,
+    cluster: 'test',
+    clock: systemClock,
+    random: systemRandom,
+    store: storage,
+    signal: new AbortController().signal,
+    onProgress: () => {},
   });
   t.ok(bases?.length);
   t.equal(whole?.arcs.length, 2);

@@ -37,15 +37,13 @@ let backups = 0;
 function startArchive(): { stop(): Promise<void> } {
   const ending = new AbortController();
   const archive = new Archive({
-    ...{
-      client,
-      cluster: 'test',
-      clock: systemClock,
-      random: systemRandom,
-      signal: ending.signal,
-      everyMs: 300,
-      renewMs: 3000,
-    },
+    client,
+    cluster: 'test',
+    clock: systemClock,
+    random: systemRandom,
+    signal: ending.signal,
+    everyMs: 300,
+    renewMs: 3000,
     store: openStorage(directory, { env: {} }),
     onPoint: (point) => void points.push(point),
     onBackup: () => void backups++,

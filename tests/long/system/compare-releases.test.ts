@@ -15,7 +15,10 @@ const brief = '--quick --seconds 3 --settle 0 --records 400 --shards 2 --client-
 const compare = (kvd: string, workloads: readonly string[]) =>
   runProgram(programPath, [
     ...`${brief} --peers ringraft --installed --brokers 1 -o json`.split(' '),
-    ...['--before', kvd, '--only', workloads.join(',')],
+    '--before',
+    kvd,
+    '--only',
+    workloads.join(','),
   ]);
 
 /** One workload for each method of the client. */

@@ -131,8 +131,21 @@ async function runAll(cases: readonly Case[], isStopped: () => boolean): Promise
 
 function shown(rows: readonly Row[]): string {
   const names = [
-    ...['NODES', 'SHARDS', 'STEP', 'PLANS', 'MAX/FAIR', 'MIN/FAIR', 'DEV', 'MOVED', 'IDEAL', 'RATIO'],
-    ...['SPREAD BREACHES', 'LEADERS MAX-MIN', 'FROM PART', 'PLAN cpu ms', 'LEADERS cpu ms'],
+    'NODES',
+    'SHARDS',
+    'STEP',
+    'PLANS',
+    'MAX/FAIR',
+    'MIN/FAIR',
+    'DEV',
+    'MOVED',
+    'IDEAL',
+    'RATIO',
+    'SPREAD BREACHES',
+    'LEADERS MAX-MIN',
+    'FROM PART',
+    'PLAN cpu ms',
+    'LEADERS cpu ms',
   ];
   const list = rows.map((row) => [
     row.nodes,

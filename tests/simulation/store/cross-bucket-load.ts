@@ -83,7 +83,9 @@ export class CrossBucketLoad {
       do: halves.map(({ call, value }) => ({ op: 'put', bucket: call.bucket, key, value, keepTtl })),
     };
     const writes = halves.map(({ call, value }, at) => ({
-      ...{ call, values: new Map([[key, value]]), keepTtl },
+      call,
+      values: new Map([[key, value]]),
+      keepTtl,
       ifRevision: at === 0 ? ifRevision : undefined,
     }));
     const send = ({ keys }: Program) => keys.transact(bucket, request, { requestId: pair });

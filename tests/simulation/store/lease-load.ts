@@ -44,7 +44,8 @@ const sharesRevisions = ({ bucket }: Era, { bucket: earlier }: Era): boolean =>
 
 export const lockPartsFor = ({ keys, watcher, clock, random }: Program, bucket: string): LockParts => ({
   ...lockPartsOf(bucket, keys, watcher),
-  ...{ clock, random },
+  clock,
+  random,
 });
 
 export class LeaseLoad {

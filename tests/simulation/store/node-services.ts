@@ -58,7 +58,9 @@ export async function serve(site: Site, node: SimNode, settings?: ServiceSetting
   const { life, endpoint, services } = node;
   if (life === undefined || endpoint === undefined) return;
   const started = await services?.start({
-    ...{ subjectPrefix, jetstreamDomain, jetstreamDefault: true },
+    subjectPrefix,
+    jetstreamDomain,
+    jetstreamDefault: true,
     ownClient: { timeoutMs },
     watchCache: { recentBytes: site.recentBytes },
     connectLeaf: () => new SimLeaf(site.network, endpoint),

@@ -125,7 +125,13 @@ export class OrderedRecorder {
     const { revision, writtenAtMs, kind, mark = Mark.Plain } = version;
     const value = kind === KeyChange.Put ? version.value.toString() : undefined;
     return {
-      ...{ revision, writtenAtMs, kind, mark, value, origin: this.origin, index: shard.appliedIndex + 1 },
+      revision,
+      writtenAtMs,
+      kind,
+      mark,
+      value,
+      origin: this.origin,
+      index: shard.appliedIndex + 1,
       key: userKeyOf(of.key).toString('latin1'),
       expiresAtMs: value !== undefined && version === after[0] ? endMs : 0,
     };

@@ -211,7 +211,10 @@ class StoreSimulation {
     const counted = (name: string): number =>
       sum(({ cluster }) => cluster.nodes.reduce((total, { host }) => total + (host?.status.counters[name] ?? 0), 0));
     return {
-      ...{ seed: this.seed, failure, faults: this.faults, injected: Object.fromEntries(injected) },
+      seed: this.seed,
+      failure,
+      faults: this.faults,
+      injected: Object.fromEntries(injected),
       operations: { ...run.counts, proven: 0, aged: 0 },
       checked: sum(({ judged }) => judged),
       elections: sum(({ cluster }) => cluster.checks.elections),
@@ -226,9 +229,13 @@ class StoreSimulation {
       ),
       leaderless: workloads.sets.counts,
       watches: workloads.watchCounts,
-      ...{ transactions: noTransactions, indexChecks: 0, history: [] },
+      transactions: noTransactions,
+      indexChecks: 0,
+      history: [],
       pairs: run.effects.pairs,
-      ...{ events: world.events, virtualMs: Math.round(world.nowMs), digest: world.digest },
+      events: world.events,
+      virtualMs: Math.round(world.nowMs),
+      digest: world.digest,
     };
   }
 }

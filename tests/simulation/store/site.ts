@@ -184,8 +184,13 @@ export class Site {
     const cluster = new SimCluster(
       world,
       {
-        ...{ founders, spares: machines - founders, shards: world.pick(shardCounts), replication: 3 },
-        ...{ settings, network: this.network, letter: this.source === undefined ? letter : 'm' },
+        founders,
+        spares: machines - founders,
+        shards: world.pick(shardCounts),
+        replication: 3,
+        settings,
+        network: this.network,
+        letter: this.source === undefined ? letter : 'm',
         management: { downAfterMs: world.pick([3000, 6000]), maxMoves: world.pick([1, 4]), ...leadersOf(world.seed) },
         gossip: { periodMs: 500, pingTimeoutMs: 100 },
         onStore: (store, node) => {
@@ -205,7 +210,12 @@ export class Site {
     });
     const { forInjection } = this.orders;
     const injection = new Injection({
-      ...{ world, network: this.network, nodes: cluster.nodes, clients: this.clients, trace, ...forInjection },
+      world,
+      network: this.network,
+      nodes: cluster.nodes,
+      clients: this.clients,
+      trace,
+      ...forInjection,
       onCluster: (fault) => {
         const end = forInjection.onCluster?.(fault);
         if (end !== undefined && (fault.kind === 'die' || fault.kind === 'lose-disk')) this.losses++;

@@ -137,8 +137,18 @@ const ownFlags: Readonly<Record<string, readonly string[]>> = {
 
 /** Every command has these, in addition to `timeout` and `consistency`. */
 const globalFlags = [
-  ...['help', 'version', 'output', 'bucket', 'server', 'cluster', 'config', 'key-encoding', 'value-encoding'],
-  ...['state-dir', 'timeout', 'consistency'],
+  'help',
+  'version',
+  'output',
+  'bucket',
+  'server',
+  'cluster',
+  'config',
+  'key-encoding',
+  'value-encoding',
+  'state-dir',
+  'timeout',
+  'consistency',
 ];
 
 const helps = new Map<string, readonly string[]>();

@@ -18,9 +18,17 @@ import { type LimitCases, type Probe, times } from './probe.js';
 async function askNode({ node, bucket }: Probe, count: number, fields: Partial<ScanRequest>): Promise<ScanPage[]> {
   const { map } = await node.client.map();
   const payload = encodeScanRequest({
-    ...{ gte: emptyBytes, lt: emptyBytes, limit: 0, keysOnly: true, reverse: false, maxBytes: 0, withOver: false },
+    gte: emptyBytes,
+    lt: emptyBytes,
+    limit: 0,
+    keysOnly: true,
+    reverse: false,
+    maxBytes: 0,
+    withOver: false,
     bucketId: (await node.client.bucketNamed(bucket)).id,
-    ...{ level: ConsistencyLevel.Linearizable, shards: map.shards.map(({ id }) => id), mapEpoch: map.epoch },
+    level: ConsistencyLevel.Linearizable,
+    shards: map.shards.map(({ id }) => id),
+    mapEpoch: map.epoch,
     ...fields,
   });
   const responses = await node.sendTogether(times(count, (): Request => [scanSubject('test', nodeId('n1')), payload]));

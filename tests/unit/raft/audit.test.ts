@@ -21,13 +21,23 @@ function follower(terms: readonly number[], commitIndex: number): Raft {
 }
 
 const heartbeat = (commitIndex: number, term = 3, from = second): Message => ({
-  ...{ type: 'HeartbeatRequest', from, to: own, term },
-  ...{ commitIndex, round: 1 },
+  type: 'HeartbeatRequest',
+  from,
+  to: own,
+  term,
+  commitIndex,
+  round: 1,
 });
 
 const append = (prevIndex: number, prevTerm: number, entries: readonly Entry[] = []): Message => ({
-  ...{ type: 'AppendRequest', from: second, to: own, term: 3 },
-  ...{ prevIndex, prevTerm, entries, commitIndex: 0 },
+  type: 'AppendRequest',
+  from: second,
+  to: own,
+  term: 3,
+  prevIndex,
+  prevTerm,
+  entries,
+  commitIndex: 0,
 });
 
 const cases: readonly (readonly [string, readonly Message[], string | undefined])[] = [

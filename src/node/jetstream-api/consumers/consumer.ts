@@ -117,9 +117,18 @@ export abstract class Consumer {
     const { name, config, startRevision } = this.settings;
     const delivered = { consumer_seq: this.sequence, stream_seq: this.revision || Math.max(0, startRevision - 1) };
     return {
-      ...{ stream_name: this.stream, name, created: new Date(this.createdMs).toISOString(), config },
-      ...{ delivered, ack_floor: delivered, num_ack_pending: 0, num_redelivered: 0, num_pending: this.pending },
-      ...{ ...this.ownInfo, ...this.acks?.info, ts: timeOf(this.parts.clock.wallMs()) },
+      stream_name: this.stream,
+      name,
+      created: new Date(this.createdMs).toISOString(),
+      config,
+      delivered,
+      ack_floor: delivered,
+      num_ack_pending: 0,
+      num_redelivered: 0,
+      num_pending: this.pending,
+      ...this.ownInfo,
+      ...this.acks?.info,
+      ts: timeOf(this.parts.clock.wallMs()),
     };
   }
 

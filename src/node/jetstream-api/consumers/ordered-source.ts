@@ -28,7 +28,9 @@ import type { ConsumerSettings } from './settings.js';
 const maxCountingMs = 1500;
 
 const queryOf = ({ start, startRevision, isHeadersOnly }: ConsumerSettings): VersionQuery => ({
-  ...{ ...retainedVersions, isNewestOnly: start === 'newest', withoutValues: isHeadersOnly },
+  ...retainedVersions,
+  isNewestOnly: start === 'newest',
+  withoutValues: isHeadersOnly,
   after: start === 'resumed' ? Math.min(Math.max(0, Math.floor(startRevision) - 1), 2 ** 48) : 0,
   ...(start === 'nothing' && { maxCount: 0 }),
 });

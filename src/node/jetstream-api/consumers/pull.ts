@@ -124,8 +124,17 @@ export class PullConsumer extends Consumer {
     const { batch, maxBytes, expiresMs, heartbeatMs, isNoWait } = asked;
     const arrivedMs = clock.nowMs();
     const request: Waiting = {
-      ...{ replyTo, heartbeatMs, isNoWait, arrivedMs, endsMs: arrivedMs + expiresMs, lastSentMs: arrivedMs },
-      ...{ messagesLeft: batch, bytesLeft: maxBytes, hasMessages: false, hasSubscriber: false, timer: undefined },
+      replyTo,
+      heartbeatMs,
+      isNoWait,
+      arrivedMs,
+      endsMs: arrivedMs + expiresMs,
+      lastSentMs: arrivedMs,
+      messagesLeft: batch,
+      bytesLeft: maxBytes,
+      hasMessages: false,
+      hasSubscriber: false,
+      timer: undefined,
       stopListening: interest.listen(subscriptionsOf(replyTo), () => this.onInterest(request)),
     };
     waitingSlots.free--;

@@ -71,14 +71,38 @@ export type Named = {
 type Config = Body;
 
 const configFields: FieldTypes = {
-  ...{ name: 'text', durable_name: 'text', description: 'text', metadata: 'labels' },
-  ...{ deliver_policy: 'text', opt_start_seq: 'count', opt_start_time: 'time', replay_policy: 'text' },
-  ...{ filter_subject: 'text', filter_subjects: 'texts', headers_only: 'flag' },
-  ...{ ack_policy: 'text', ack_wait: 'number', max_deliver: 'number', backoff: 'numbers', max_ack_pending: 'number' },
-  ...{ deliver_subject: 'text', deliver_group: 'text', idle_heartbeat: 'number', flow_control: 'flag' },
-  ...{ max_waiting: 'number', max_batch: 'number', max_expires: 'number', max_bytes: 'number' },
-  ...{ inactive_threshold: 'number', num_replicas: 'number', mem_storage: 'flag', direct: 'flag' },
-  ...{ rate_limit_bps: 'number', sample_freq: 'text', pause_until: 'text', priority_groups: 'texts' },
+  name: 'text',
+  durable_name: 'text',
+  description: 'text',
+  metadata: 'labels',
+  deliver_policy: 'text',
+  opt_start_seq: 'count',
+  opt_start_time: 'time',
+  replay_policy: 'text',
+  filter_subject: 'text',
+  filter_subjects: 'texts',
+  headers_only: 'flag',
+  ack_policy: 'text',
+  ack_wait: 'number',
+  max_deliver: 'number',
+  backoff: 'numbers',
+  max_ack_pending: 'number',
+  deliver_subject: 'text',
+  deliver_group: 'text',
+  idle_heartbeat: 'number',
+  flow_control: 'flag',
+  max_waiting: 'number',
+  max_batch: 'number',
+  max_expires: 'number',
+  max_bytes: 'number',
+  inactive_threshold: 'number',
+  num_replicas: 'number',
+  mem_storage: 'flag',
+  direct: 'flag',
+  rate_limit_bps: 'number',
+  sample_freq: 'text',
+  pause_until: 'text',
+  priority_groups: 'texts',
 };
 
 /** nats-server takes a negative number in these fields for 0. */
@@ -132,8 +156,13 @@ function configOf(given: object): { readonly config: Config } | Refusal {
     !(unsetIfNegative.includes(name) && (value as number) < 0);
   const fields = Object.fromEntries(Object.entries(checked.fields).filter(isSet));
   const config = {
-    ...{ deliver_policy: 'all', ack_policy: 'none', replay_policy: 'instant', max_deliver: -1, num_replicas: 0 },
-    ...{ inactive_threshold: usualInactiveMs * nanosecondsPerMs, ...fields },
+    deliver_policy: 'all',
+    ack_policy: 'none',
+    replay_policy: 'instant',
+    max_deliver: -1,
+    num_replicas: 0,
+    inactive_threshold: usualInactiveMs * nanosecondsPerMs,
+    ...fields,
     ...(fields.deliver_policy === 'undefined' && { deliver_policy: 'all' }),
     // nats.js recreates a consumer from this configuration, and refuses to send metadata through nats-server 2.9.
     ...(fields.metadata !== undefined && { metadata: withLevels(fields.metadata as Record<string, string>, 0) }),
@@ -222,7 +251,10 @@ function pullSettingsOf(common: ConsumerSettings, config: Config, replyTo: strin
   if (wrong !== undefined) return badRequest(`${wrong} must be an integer`);
   const maxWaiting = Number(config.max_waiting) || usualMaxWaiting;
   return {
-    ...{ ...common, type: 'pull', inboxRoot: inboxRootOf(replyTo), maxWaiting },
+    ...common,
+    type: 'pull',
+    inboxRoot: inboxRootOf(replyTo),
+    maxWaiting,
     maxBatch: Number(config.max_batch) || Infinity,
     maxExpiresMs: msOf(config.max_expires) || Infinity,
     maxRequestBytes: Number(config.max_bytes) || Infinity,
@@ -257,7 +289,9 @@ export function settingsOf(
   const start = startOf(config);
   if ('error' in start) return start;
   const common = {
-    ...{ name, filter, ...start },
+    name,
+    filter,
+    ...start,
     isHeadersOnly: config.headers_only === true,
     inactiveMs: msOf(config.inactive_threshold),
     config: { ...config, name },

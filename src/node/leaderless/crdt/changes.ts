@@ -66,7 +66,10 @@ const { Value, Register, Count, Member, On } = EntryKind;
  * writes that shrink the key must still succeed.
  */
 const growing: ReadonlySet<OperationKind> = new Set([
-  ...[OperationKind.Put, OperationKind.Increment, OperationKind.Add, OperationKind.Enable],
+  OperationKind.Put,
+  OperationKind.Increment,
+  OperationKind.Add,
+  OperationKind.Enable,
 ]);
 
 type Work = {

@@ -65,7 +65,9 @@ export class Arcs {
     // A map that is older than the layout lacks some halves. They are on the nodes of the shard that contains them.
     const shards = all.map(({ id, arcStart }, at) => ({
       ...(known[arcAt(knownStarts, arcStart)] as MapShard),
-      ...{ id, arcStart, arcEnd: all[at + 1]?.arcStart ?? ringSize },
+      id,
+      arcStart,
+      arcEnd: all[at + 1]?.arcStart ?? ringSize,
     }));
     this.map = { ...source, shards };
     this.shards = all.map(({ id }) => id);

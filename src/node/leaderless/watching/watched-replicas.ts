@@ -257,8 +257,11 @@ export class WatchedReplicas {
     const accept = (key: Buffer): boolean => filter?.matches(key) !== false && wanted.has(places.shardOf({ key }));
     const page = await scanKeyRange(store, bucketId, after, accept, {
       ...(filter && { budget: new PageBudget() }),
-      ...{ keys: maxKeys, bytes: maxBytes, keysOnly: false },
-      ...{ gte: prefix, lt: isExact ? keyAfter(prefix) : prefixEnd(prefix) },
+      keys: maxKeys,
+      bytes: maxBytes,
+      keysOnly: false,
+      gte: prefix,
+      lt: isExact ? keyAfter(prefix) : prefixEnd(prefix),
     });
     const keys = page.pairs.map(({ key, value }) => ({
       key: Buffer.from(key),

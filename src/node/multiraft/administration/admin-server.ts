@@ -229,8 +229,15 @@ export class AdminServer {
     const { shardId, bucket: bucketId, ringTag, after, maxCount } = request;
     const retained = { retainedUpTo: Number.MAX_SAFE_INTEGER, isNewestOnly: false, withoutValues: false };
     const asked = {
-      ...{ shards: [shardId], since: [], waitMs: 0, isFresh: true, removals: false, isOver: false },
-      ...{ bucketId, prefix: orderedPrefix(ringTag), versions: { ...noClaim, ...retained, after, maxCount } },
+      shards: [shardId],
+      since: [],
+      waitMs: 0,
+      isFresh: true,
+      removals: false,
+      isOver: false,
+      bucketId,
+      prefix: orderedPrefix(ringTag),
+      versions: { ...noClaim, ...retained, after, maxCount },
     };
     return new Promise((resolve) => this.parts.changes.ask(asked, resolve));
   }

@@ -124,8 +124,13 @@ export class ChangeServer {
   private askedMs = Number.NEGATIVE_INFINITY;
   private quorumCheckDueMs = Number.NEGATIVE_INFINITY;
   readonly counters = {
-    ...{ changeQuestions: 0, changeQuestionsRefused: 0, watchReadsRefused: 0, watchPagesCut: 0 },
-    ...{ watchResetsExpired: 0, watchResetsReplaced: 0, watchResetsDiverged: 0 },
+    changeQuestions: 0,
+    changeQuestionsRefused: 0,
+    watchReadsRefused: 0,
+    watchPagesCut: 0,
+    watchResetsExpired: 0,
+    watchResetsReplaced: 0,
+    watchResetsDiverged: 0,
   };
 
   constructor(private readonly parts: ChangeServerParts) {
@@ -461,7 +466,10 @@ export class ChangeServer {
 }
 
 const pollOf = (request: ChangesRequest, dueMs: number, done: Done): Poll => ({
-  ...{ request, dueMs, done, bucketId: request.bucketId as BucketId },
+  request,
+  dueMs,
+  done,
+  bucketId: request.bucketId as BucketId,
   looked: new Map((request.shards as ShardId[]).map((shard, at) => [shard, (request.since[at] ?? 0) - 1])),
   hasNews: false,
 });

@@ -80,7 +80,14 @@ export class VersionServer {
     const { prefix = emptyBytes, isExact = false, waitMs } = request;
     const { after, retainedUpTo, isNewestOnly, withoutValues, maxCount, pin = '' } = query;
     const read = {
-      ...{ after, retainedUpTo, isNewestOnly, withoutValues, maxCount, pin, prefix, isExact },
+      after,
+      retainedUpTo,
+      isNewestOnly,
+      withoutValues,
+      maxCount,
+      pin,
+      prefix,
+      isExact,
       filter: filterIn(request),
       bucketId: request.bucketId as BucketId,
       maxBytes: Math.min(capacity, maxPageBytes),

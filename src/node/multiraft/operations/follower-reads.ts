@@ -48,7 +48,10 @@ export class FollowerReads implements TurnEnder {
   constructor(private readonly parts: FollowerReadsParts) {
     const { bus, clock, store, largeAnswers, groups, answers } = parts;
     this.lookUps = new LeaderReads({
-      ...{ bus, store, largeAnswers, groups },
+      bus,
+      store,
+      largeAnswers,
+      groups,
       // At time 0 nothing has expired, so `answer` sees the expiry time of every stored value.
       clock: { nowMs: () => clock.nowMs(), wallMs: () => 0 },
       answers,

@@ -386,8 +386,13 @@ function encodeFitting(page: ScanPage, maxPayloadBytes: number): Buffer {
 }
 
 const emptyPage = (notLed: number[]): ScanPage => ({
-  ...{ code: 0, message: '', pairs: [], more: false },
-  ...{ resumeAfter: emptyBytes, notLed, tellsExpiry: true },
+  code: 0,
+  message: '',
+  pairs: [],
+  more: false,
+  resumeAfter: emptyBytes,
+  notLed,
+  tellsExpiry: true,
 });
 
 const failure = (code: Parameters<typeof codeNumber>[0], message: string): ScanPage => ({

@@ -62,7 +62,10 @@ export type ForcingParts = {
 };
 
 const soleVoter = ({ replicaId, nodeId }: ForcedReplica): Configuration => ({
-  ...{ voters: [replicaId], outgoing: [], learners: [], learnersNext: [] },
+  voters: [replicaId],
+  outgoing: [],
+  learners: [],
+  learnersNext: [],
   nodes: { [replicaId]: nodeId },
 });
 
@@ -173,7 +176,9 @@ function force(
     ...kept,
     { term, index: index + 1, type: EntryType.Configuration, data: configuration },
     {
-      ...{ term, index: index + 2, type: EntryType.Normal },
+      term,
+      index: index + 2,
+      type: EntryType.Normal,
       data: withFailoverNumber(encodeCommandBatch(batch), random.nextU32() || 1),
     },
   ];

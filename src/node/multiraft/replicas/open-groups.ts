@@ -191,8 +191,12 @@ export function releaseUpTo(wal: Wal, group: Group, { appliedIndex, appliedTerm,
 
 /** The log of a new, empty replica. */
 export const emptyGroup = (shardId: ShardId, replicaId: ReplicaId): RecoveredGroup => ({
-  ...{ shardId, replicaId, hardState: newHardState },
-  ...{ snapshot: { index: 0, term: 0, configuration: noMembers }, entries: [], damage: undefined },
+  shardId,
+  replicaId,
+  hardState: newHardState,
+  snapshot: { index: 0, term: 0, configuration: noMembers },
+  entries: [],
+  damage: undefined,
 });
 
 /**

@@ -127,7 +127,9 @@ export class Replicas {
       this.removing.has(id) || this.repair.isWaiting(id) || this.halves.isChanging(id);
     this.claims = new Claims({ ...parts, isChanging });
     this.halves = new SplitReplicas({
-      ...{ ...parts, options, claims: this.claims },
+      ...parts,
+      options,
+      claims: this.claims,
       onCut: (group) => {
         for (const follower of parts.cutFollowers ?? []) follower.onCut(group);
       },

@@ -87,8 +87,16 @@ export class LogRetention {
     if (backlog === undefined) return undefined;
     const nowMs = this.parts.clock.nowMs();
     const retention = {
-      ...{ group, replicaId, nodeId, backlog, beganMs: nowMs, behindMs: nowMs },
-      ...{ isReading: false, isSent: false, snapshotBytes: 0, installPoll: undefined },
+      group,
+      replicaId,
+      nodeId,
+      backlog,
+      beganMs: nowMs,
+      behindMs: nowMs,
+      isReading: false,
+      isSent: false,
+      snapshotBytes: 0,
+      installPoll: undefined,
       reader: this.parts.wal.openReader(shardId, raft.currentTerm),
       matchIndex: raft.progressOf(replicaId)?.matchIndex ?? 0,
     };

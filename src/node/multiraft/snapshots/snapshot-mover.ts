@@ -243,7 +243,11 @@ export class SnapshotMover {
     };
     const source = await store.createSnapshot(group.shardId);
     const transfer = new SnapshotTransfer({
-      ...{ bus, clock, subject, isWanted, onProgress },
+      bus,
+      clock,
+      subject,
+      isWanted,
+      onProgress,
       isReceiverAlive: () => isHeard(node),
       pacer: new ForegroundPacer(clock, this.demand, minSnapshotShare),
       bandwidth: this.bandwidth,

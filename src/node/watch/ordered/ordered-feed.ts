@@ -35,7 +35,10 @@ const maxSpans = 16;
  * includes a value that vanished while the page was read.
  */
 const endOf = (page: VersionPage): VersionPage => ({
-  ...{ ...page, versions: [], isComplete: true, firstHead: page.upTo },
+  ...page,
+  versions: [],
+  isComplete: true,
+  firstHead: page.upTo,
   head: { ...page.head, revision: page.upTo, vanishedAt: Math.min(page.head.vanishedAt, page.shardRevision) },
 });
 

@@ -12,7 +12,11 @@ import { everyKey, type OrderedBucket, VersionRequests, type VersionRequestsPart
 /** A query for all retained versions, from which others are derived. */
 export const retainedVersions: VersionQuery = {
   ...noClaim,
-  ...{ after: 0, retainedUpTo: Number.MAX_SAFE_INTEGER, isNewestOnly: false, withoutValues: false, maxCount: 4096 },
+  after: 0,
+  retainedUpTo: Number.MAX_SAFE_INTEGER,
+  isNewestOnly: false,
+  withoutValues: false,
+  maxCount: 4096,
 };
 
 export type Following = {

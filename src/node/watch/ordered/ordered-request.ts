@@ -243,13 +243,11 @@ export class OrderedRequest {
     const seen = this.seenShardRevision ?? shardRevision;
     const hasAhead = retainedUpTo > after || shardRevision > seen;
     const since = encodePlace({
-      ...{
-        bucketId: bucket.id,
-        selection: this.parts.selectionNumber,
-        isTold: this.isTold,
-        reading: undefined,
-        identity,
-      },
+      bucketId: bucket.id,
+      selection: this.parts.selectionNumber,
+      isTold: this.isTold,
+      reading: undefined,
+      identity,
       since: [after, seen],
       ahead: hasAhead ? [retainedUpTo, shardRevision] : undefined,
       isAheadUnsent: this.isListing && !isCaughtUp,

@@ -57,8 +57,16 @@ export class VersionRequests {
     const node = versions.pinnedAt ?? leaders.of(shardId);
     if (node === undefined) return undefined;
     const request = {
-      ...{ shards: [shardId], since: [], waitMs, isFresh: waitMs === 0, removals: false, isOver: false, versions },
-      ...{ bucketId: bucket.id, prefix: storedKeyIn(bucket, selection.prefix), isExact: selection.isExact },
+      shards: [shardId],
+      since: [],
+      waitMs,
+      isFresh: waitMs === 0,
+      removals: false,
+      isOver: false,
+      versions,
+      bucketId: bucket.id,
+      prefix: storedKeyIn(bucket, selection.prefix),
+      isExact: selection.isExact,
       ...(selection.filter && { filter: selection.filter.text }),
     };
     const answer = await questions.ask(node, request, onPushed && ((one) => one.versions && onPushed(one.versions)));

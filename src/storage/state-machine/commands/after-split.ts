@@ -37,8 +37,14 @@ export const scatteredOutcome: Outcome = {
   revision: 0,
   found: true,
   oldValue: encodeTransactionAnswer({
-    ...{ status: TransactionStatus.Aborted, attempt: emptyBytes, branch: Branch.None },
-    ...{ outcomes: [], elseOutcomes: [], holds: false, timeMs: 0, expiresAtMs: 0 },
+    status: TransactionStatus.Aborted,
+    attempt: emptyBytes,
+    branch: Branch.None,
+    outcomes: [],
+    elseOutcomes: [],
+    holds: false,
+    timeMs: 0,
+    expiresAtMs: 0,
   }),
 };
 

@@ -37,7 +37,13 @@ export class RecentVersions {
     const bytes = Buffer.allocUnsafeSlow(userKey.length + value.length);
     value.copy(bytes, userKey.copy(bytes));
     held.tail.add({
-      ...{ revision, writtenAtMs, kind, mark, expiresAtMs, isLeased, isSuperseded: false },
+      revision,
+      writtenAtMs,
+      kind,
+      mark,
+      expiresAtMs,
+      isLeased,
+      isSuperseded: false,
       key: bytes.subarray(0, userKey.length),
       value: bytes.subarray(userKey.length),
       valueBytes: value.length,

@@ -181,7 +181,10 @@ export class VersionReader {
     const last = (pin?.head ?? headIn(shard, bucketId)).revision;
     const versions: KeyVersion[] = [];
     const endAt = (upTo: number): FoundVersions => ({
-      ...{ versions, upTo, head: pin?.head ?? headIn(shard, bucketId), isComplete: false },
+      versions,
+      upTo,
+      head: pin?.head ?? headIn(shard, bucketId),
+      isComplete: false,
       ...(pin && { firstHead: last }),
     });
     const recent = pin === undefined ? this.recentEntries(shard, read, last) : undefined;
@@ -375,7 +378,13 @@ function versionIn(
     const { writtenAtMs, kind, mark = Mark.Plain, value } = version;
     const isCurrent = !isSuperseded && kind === KeyChange.Put;
     return {
-      ...{ key: userKeyOf(key), revision, writtenAtMs, kind, mark, isSuperseded, valueBytes: value.length },
+      key: userKeyOf(key),
+      revision,
+      writtenAtMs,
+      kind,
+      mark,
+      isSuperseded,
+      valueBytes: value.length,
       value: read.withoutValues ? emptyBytes : value,
       expiresAtMs: isCurrent ? record.expiresAtMs : 0,
       isLeased: isCurrent && shard.leases.holding(read.bucketId, key)?.revision === revision,

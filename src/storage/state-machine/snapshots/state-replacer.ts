@@ -84,7 +84,9 @@ export class StateReplacer {
     const { arc } = shard;
     const uncached = reader.beginReplacing((name) => isOfShard(name, { shardId, arc }));
     const preload = new SnapshotPreload({
-      ...{ engine, shard, indexes },
+      engine,
+      shard,
+      indexes,
       clear: () => this.clearPreloaded(shard),
       onOver: () => {
         uncached.end();

@@ -86,8 +86,13 @@ export class BucketView {
     private readonly onClosed: () => void,
   ) {
     this.shards = shards.map(({ shardId, arc, heads, revision, timeMs, leases, transactions }) => ({
-      ...{ shardId, arc, timeMs, revision, orderedRevision: heads.of(bucketId)?.revision ?? 0 },
-      ...{ hasLeases: leases.size > 0, hasLegacyLeases: leases.legacy.keys.size > 0 },
+      shardId,
+      arc,
+      timeMs,
+      revision,
+      orderedRevision: heads.of(bucketId)?.revision ?? 0,
+      hasLeases: leases.size > 0,
+      hasLegacyLeases: leases.legacy.keys.size > 0,
       locks: [...transactions.locks].filter((locked) => locked.bucketId === bucketId),
     }));
     const { gte, lt } = indexRange(bucketId, emptyBytes, undefined);

@@ -70,7 +70,13 @@ async function move(context: Context, args: Arguments, switchOver: AbortSignal |
     .connect()
     .then((client) =>
       moveIn({
-        ...{ client, stream, clock, name, timeoutMs, switchOver, stallMs: context.stallTimeoutMs },
+        client,
+        stream,
+        clock,
+        name,
+        timeoutMs,
+        switchOver,
+        stallMs: context.stallTimeoutMs,
         stop: switchOver === undefined ? io.signal : new AbortController().signal,
         onProgress: progressLines(context),
         onRetry: ({ code, message }) => io.err.write(`kvctl: ${code}: ${inOneLine(message)}; trying again\n`),

@@ -7,8 +7,16 @@ import { outputs } from './outputs.js';
 import type { Argv } from './yargs.js';
 
 export const globalOptionNames = [
-  ...['output', 'bucket', 'server', 'cluster', 'config', 'timeout', 'consistency'],
-  ...['key-encoding', 'value-encoding', 'state-dir'],
+  'output',
+  'bucket',
+  'server',
+  'cluster',
+  'config',
+  'timeout',
+  'consistency',
+  'key-encoding',
+  'value-encoding',
+  'state-dir',
 ];
 
 export function globalOptions(parser: Argv): Argv {

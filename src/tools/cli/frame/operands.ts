@@ -59,8 +59,15 @@ export function restoreOperands(args: Record<string, unknown>, operands: readonl
 }
 
 const repeatable = [
-  ...['--add', '--remove', '--node'],
-  ...['--app', '--bucket-kind', '--host', '--add-app', '--remove-app', '--rotate-key'],
+  '--add',
+  '--remove',
+  '--node',
+  '--app',
+  '--bucket-kind',
+  '--host',
+  '--add-app',
+  '--remove-app',
+  '--rotate-key',
 ];
 
 /** `--nodes` takes names, which add up, or a count, of which the last wins. */

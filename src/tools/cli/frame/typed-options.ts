@@ -11,8 +11,24 @@ export type TypedOption = { readonly name: string; readonly value: string | unde
  * of a shell alias. But a user who gives two of these may expect both to apply.
  */
 const selectors = [
-  ...['prefix', 'key', 'value', 'field', 'lease', 'revision', 'rank', 'from-file', 'exec'],
-  ...['from', 'to', 'at', 'as', 'id', 'source', 'from-nats-kv', 'redis-database', 'zones'],
+  'prefix',
+  'key',
+  'value',
+  'field',
+  'lease',
+  'revision',
+  'rank',
+  'from-file',
+  'exec',
+  'from',
+  'to',
+  'at',
+  'as',
+  'id',
+  'source',
+  'from-nats-kv',
+  'redis-database',
+  'zones',
 ];
 
 /** In combined short options, the last letter takes the value. */

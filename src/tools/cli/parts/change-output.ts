@@ -23,7 +23,8 @@ export function changeLine(context: Context, change: WatchedChange): string {
   const { op, key, value = noBytes, revision, expiresAtMs, siblings } = change;
   if (context.args.output === 'json') {
     return jsonLine({
-      ...{ op, ...keyFields(key) },
+      op,
+      ...keyFields(key),
       ...(op === 'put' ? valueFields(value) : {}),
       ...siblingFields(siblings),
       ...(revision === 0 ? {} : { revision }),

@@ -18,7 +18,10 @@ export function planAsJson(
       .filter(({ id, condition }) => !lost.includes(id) && (condition === 'draining' || condition === 'drained'))
       .map(({ id }) => id),
     shards: shards.map((plan) => ({
-      ...{ id: plan.shard.id, arcStart: plan.shard.arcStart, arcEnd: plan.shard.arcEnd, outcome: plan.outcome },
+      id: plan.shard.id,
+      arcStart: plan.shard.arcStart,
+      arcEnd: plan.shard.arcEnd,
+      outcome: plan.outcome,
       ...('source' in plan && {
         nodes: plan.voters,
         lastWriteMs: plan.source.lastWriteMs,

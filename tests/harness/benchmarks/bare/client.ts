@@ -34,7 +34,10 @@ export async function connectBare(urls: readonly string[], connectBus: ConnectBu
       if (value.length <= maxBatchValueBytes) await request(requestSubject('batch', 'keys'), batchOf(keys, value));
       else await Promise.all(keys.map((key) => put(key, value)));
     },
-    ...{ getMany: lacking, transact: lacking, scan: lacking, watch: lacking },
+    getMany: lacking,
+    transact: lacking,
+    scan: lacking,
+    watch: lacking,
     close: async () => void (await Promise.all(servers.map((server) => server.close()))),
   };
 }

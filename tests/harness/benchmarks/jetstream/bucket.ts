@@ -73,9 +73,16 @@ export async function createWatch(
     return undefined;
   });
   const config = {
-    ...{ name, deliver_subject: listener.subject, deliver_policy: 'new', filter_subject: `${root}>` },
-    ...{ ack_policy: 'none', max_deliver: 1, mem_storage: true, num_replicas: 1 },
-    ...{ flow_control: true, idle_heartbeat: 5e9 },
+    name,
+    deliver_subject: listener.subject,
+    deliver_policy: 'new',
+    filter_subject: `${root}>`,
+    ack_policy: 'none',
+    max_deliver: 1,
+    mem_storage: true,
+    num_replicas: 1,
+    flow_control: true,
+    idle_heartbeat: 5e9,
   };
   const path = `${stream}.${name}`;
   await ask(requests, `$JS.API.CONSUMER.CREATE.${path}.${root}>`, { stream_name: stream, config });

@@ -21,5 +21,8 @@ export const singleKeyClient = (route: string, calls: Pick<PeerClient, 'put' | '
   routes: [route],
   takeRoute: async () => {},
   putMany: async (keys, value) => void (await Promise.all(keys.map((key) => calls.put(key, value)))),
-  ...{ getMany: unmeasured, transact: unmeasured, scan: unmeasured, watch: unmeasured },
+  getMany: unmeasured,
+  transact: unmeasured,
+  scan: unmeasured,
+  watch: unmeasured,
 });

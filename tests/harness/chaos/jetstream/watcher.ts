@@ -83,8 +83,15 @@ export class Watcher {
     const { name: client, host, shard, nowMs, record } = this.parts;
     const atMs = nowMs();
     record({
-      ...{ workload: 'jetstream', client, host, shard, key, startMs: atMs, endMs: atMs },
-      ...{ call: { op: 'hear', ...heard }, outcome: { kind: 'ok', revision } },
+      workload: 'jetstream',
+      client,
+      host,
+      shard,
+      key,
+      startMs: atMs,
+      endMs: atMs,
+      call: { op: 'hear', ...heard },
+      outcome: { kind: 'ok', revision },
     });
   }
 

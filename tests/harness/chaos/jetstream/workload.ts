@@ -259,7 +259,10 @@ export class JetStreamWorkload implements Workload {
       return fromMs === undefined || event.client === readerName ? null : Math.max(0, event.endMs - fromMs);
     });
     return {
-      ...{ watchers: all.length, events: events.length, superseded: this.superseded, resumed },
+      watchers: all.length,
+      events: events.length,
+      superseded: this.superseded,
+      resumed,
       revisions: highest(events.map(revisionOf), 0),
       recreated: all.reduce((sum, { recreated }) => sum + recreated, 0),
       behindMs: spread(delaysMs),

@@ -58,8 +58,10 @@ export class Ledger {
     return {
       if: [{ key: from, number: 0, is: '>' }],
       do: [
-        ...[{ op: 'incr', key: from, by: -1 } as const, { op: 'incr', key: to, by: 1 } as const],
-        ...[note(from), note(to)],
+        { op: 'incr', key: from, by: -1 } as const,
+        { op: 'incr', key: to, by: 1 } as const,
+        note(from),
+        note(to),
         ...(isImpossible ? [{ op: 'incr', key: this.textKey } as const] : []),
       ],
       else: [{ op: 'get', key: from }],

@@ -123,8 +123,15 @@ export class Listener {
   private hear(heard: Omit<RecordedWatchEvent, 'op'>, key = '', revision = 0, startMs = this.parts.nowMs()): void {
     const { name: client, nowMs, shardOf, record } = this.parts;
     const hearing: ReceivedWatchEvent = {
-      ...{ workload: 'watch', client, host: this.host, shard: key === '' ? 0 : shardOf(key), key },
-      ...{ call: { op: 'hear', ...heard }, startMs, endMs: nowMs(), outcome: { kind: 'ok', revision } },
+      workload: 'watch',
+      client,
+      host: this.host,
+      shard: key === '' ? 0 : shardOf(key),
+      key,
+      call: { op: 'hear', ...heard },
+      startMs,
+      endMs: nowMs(),
+      outcome: { kind: 'ok', revision },
     };
     this.copy.take(hearing);
     record(hearing);

@@ -89,7 +89,11 @@ export class Watches implements Workload {
       const { prefix, isExact } = selections[at % selections.length] as (typeof selections)[number];
       const name = `w${at + 1}`;
       return new Listener({
-        ...{ clock, random: newRandom(), name, connections, nowMs },
+        clock,
+        random: newRandom(),
+        name,
+        connections,
+        nowMs,
         watched: { bucket, prefix: Buffer.from(prefix), isExact },
         shardOf: (key) => shards.of(key),
         record: (hearing) => this.hear(hearing),

@@ -111,8 +111,13 @@ export class Locks implements Workload {
     await Promise.all(contending.map((one) => one.close()));
     for (const violation of judgeLocks(this.operations)) this.parts.ground.report(violation);
     return {
-      ...{ workload: this.name, ...this.counts, unanswered: [], undecided: 0 },
-      ...{ keysJudged: this.locks.length, operationsJudged: this.operations.length, keysReadAgain: this.locks.length },
+      workload: this.name,
+      ...this.counts,
+      unanswered: [],
+      undecided: 0,
+      keysJudged: this.locks.length,
+      operationsJudged: this.operations.length,
+      keysReadAgain: this.locks.length,
     };
   }
 

@@ -156,8 +156,13 @@ export class Transfers implements Workload {
     if (unanswered.length === 0) for (const what of this.ledger.wrongJournals(texts)) this.report(what);
     const { transfers } = this.ledger;
     return {
-      ...{ workload: this.name, ...this.counts, unanswered, undecided: 0 },
-      ...{ keysJudged: texts.size, operationsJudged: transfers.length, keysReadAgain: texts.size },
+      workload: this.name,
+      ...this.counts,
+      unanswered,
+      undecided: 0,
+      keysJudged: texts.size,
+      operationsJudged: transfers.length,
+      keysReadAgain: texts.size,
     };
   }
 }

@@ -48,7 +48,8 @@ test('watch requests are encoded as the protocol specifies, and the keys of even
   // header {revision: 9}, watch_id 5, and a put of `a/1`: {kv: {key, create_revision: 9, value: v}}.
   const event = '12 0a 0a 03 612f31 10 09 2a 01 76';
   t.deepEqual(etcdMessages.decodeWatch(bytes(`0a 02 18 09 10 05 5a 0c ${event}`)), {
-    ...{ isCreated: false, isCanceled: false },
+    isCreated: false,
+    isCanceled: false,
     keys: ['a/1'],
   });
   t.like(etcdMessages.decodeWatch(bytes('0a 02 18 09 18 01')), { isCreated: true, isCanceled: false });

@@ -43,7 +43,9 @@ function bucketWith(mishap: Mishap, { clock }: ChaosStore): JetStreamBucket {
 
 async function runWith(mishap: Mishap) {
   const { result, remove } = await chaosRun({
-    ...{ seed, durationMs: 10_000, options: { workloads: ['jetstream'] } },
+    seed,
+    durationMs: 10_000,
+    options: { workloads: ['jetstream'] },
     optionsFor: (store) => ({ jetStream: bucketWith(mishap, store) }),
   });
   remove();

@@ -40,9 +40,14 @@ const finds = (words: RegExp, operations: readonly LockOperation[]) =>
 
 test('fencing off a holder that paused beyond its lease is not a violation', (t) => {
   const history = [
-    ...[take('a', 10, 5), use('a', 11, 5, 'read', 0), hold('a', 10, 12, 5, 'over')],
-    ...[take('b', 2000, 7), use('b', 2001, 7, 'read', 0), use('a', 2002, 5, 'write', 0, refused)],
-    ...[use('b', 2003, 7, 'write', 1), hold('b', 2000, 2010, 7)],
+    take('a', 10, 5),
+    use('a', 11, 5, 'read', 0),
+    hold('a', 10, 12, 5, 'over'),
+    take('b', 2000, 7),
+    use('b', 2001, 7, 'read', 0),
+    use('a', 2002, 5, 'write', 0, refused),
+    use('b', 2003, 7, 'write', 1),
+    hold('b', 2000, 2010, 7),
   ];
   t.deepEqual(judgeLocks(history), []);
 });
@@ -56,7 +61,9 @@ finds(/a lost its place in line, and did not take a new one/, [
 ]);
 finds(/its signal did not say so/, [hold('a', 10, 20, 5, 'unsaid')]);
 finds(/the write of a \(#5\) was refused while he was sure of it/, [
-  ...[use('b', 11, 7, 'read', 0), use('a', 12, 5, 'write', 0, refused), hold('a', 10, 20, 5)],
+  use('b', 11, 7, 'read', 0),
+  use('a', 12, 5, 'write', 0, refused),
+  hold('a', 10, 20, 5),
 ]);
 finds(/a read of a \(#5\) was taken after one of b \(#7\)/, [use('b', 11, 7, 'read', 0), use('a', 12, 5, 'read', 0)]);
 finds(/b \(#7\) has written 1, not 2/, [use('a', 11, 5, 'write', 1), use('b', 12, 7, 'write', 1)]);
@@ -65,7 +72,8 @@ const takeLast = (startMs: number, endMs: number, outcome: Outcome): LockOperati
   deed('a', startMs, endMs, { op: 'lock', ttlMs: 1000, isLast: true }, outcome);
 const inVain: Outcome = { kind: 'failed', code: 'TIMEOUT' };
 finds(/all faults were over, and a did not get it within 20.000 s/, [
-  ...[takeLast(0, 5000, inVain), takeLast(5000, 20_000, inVain)],
+  takeLast(0, 5000, inVain),
+  takeLast(5000, 20_000, inVain),
 ]);
 
 test('the final acquisition of a lock may take several attempts', (t) => {

@@ -28,8 +28,15 @@ const lateMs = 1000;
 
 function watcher(events: readonly (Event | 'goOn')[], keys = everything, client = 'j1'): ReceivedWatchEvent[] {
   const hear = (heard: Omit<RecordedWatchEvent, 'op'>, atMs = lateMs, key = '', revision = 0): ReceivedWatchEvent => ({
-    ...{ workload: 'jetstream', client, host: 'n1', shard: 1, key, startMs: atMs, endMs: atMs },
-    ...{ call: { op: 'hear', ...heard }, outcome: done({ revision }) },
+    workload: 'jetstream',
+    client,
+    host: 'n1',
+    shard: 1,
+    key,
+    startMs: atMs,
+    endMs: atMs,
+    call: { op: 'hear', ...heard },
+    outcome: done({ revision }),
   });
   const between = events.map((event) => {
     if (event === 'goOn') return hear({ what: 'goOn' });

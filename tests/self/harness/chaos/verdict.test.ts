@@ -28,20 +28,43 @@ import { testSeed as seed } from '../../../support/seed.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const set = (fields: Partial<WorkloadReport>): WorkloadReport => ({
-  ...{ workload: 'set', ok: 10, failed: 0, unknown: 0, undecided: 0, unanswered: [] },
-  ...{ keysJudged: 5, operationsJudged: 10, keysReadAgain: 5, ...fields },
+  workload: 'set',
+  ok: 10,
+  failed: 0,
+  unknown: 0,
+  undecided: 0,
+  unanswered: [],
+  keysJudged: 5,
+  operationsJudged: 10,
+  keysReadAgain: 5,
+  ...fields,
 });
 const leaderless = (fields: Partial<MergingResult>): MergingResult => ({
-  ...{ workloads: [], answered: { asked: 1000, answered: 1000 }, incrementsAnswered: { asked: 0, answered: 0 } },
-  ...{ isAnsweredEnough: true, equalAfterMs: 5, violations: 0, found: [], ...fields },
+  workloads: [],
+  answered: { asked: 1000, answered: 1000 },
+  incrementsAnswered: { asked: 0, answered: 0 },
+  isAnsweredEnough: true,
+  equalAfterMs: 5,
+  violations: 0,
+  found: [],
+  ...fields,
 });
 const late = leaderless({ answered: { asked: 1000, answered: 992 }, isAnsweredEnough: false });
 const kill = { kind: 'kill', description: 'SIGKILL of n1', sides: {}, fromMs: 0, toMs: 10 };
 const violation = { workload: 'set', key: 'k', what: 'The element k\nis not there.', operations: [] } as const;
 const resultWith = (fields: Partial<ResultParts>) =>
   resultOf({
-    ...{ seed: 7, durationMs: 1000, operations: { ok: 10, failed: 0, unknown: 0 }, violationCount: 0, found: [] },
-    ...{ windows: [], workloads: [set({})], minOk: () => 20, speed: 'enforce', waitedMs: {}, ...fields },
+    seed: 7,
+    durationMs: 1000,
+    operations: { ok: 10, failed: 0, unknown: 0 },
+    violationCount: 0,
+    found: [],
+    windows: [],
+    workloads: [set({})],
+    minOk: () => 20,
+    speed: 'enforce',
+    waitedMs: {},
+    ...fields,
   });
 
 const failures: readonly (readonly [Partial<ResultParts>, string])[] = [
@@ -125,7 +148,11 @@ const slowLocks =
     async contend(_host, work, { nowMs, tell, use }) {
       let fencing = 0;
       const contender = new Contender({
-        ...{ ...work, clock, nowMs, tell, random: seededRandom(work.seed) },
+        ...work,
+        clock,
+        nowMs,
+        tell,
+        random: seededRandom(work.seed),
         async lock(_name, _ttlMs, waitMs) {
           await pause(clock, Math.min(delayMs, waitMs));
           if (waitMs < delayMs) throw new RingraftError('TIMEOUT', 'not yet');

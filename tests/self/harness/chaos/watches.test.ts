@@ -37,8 +37,15 @@ const hears =
     more: Partial<RecordedWatchEvent> = {},
     startMs = atMs,
   ): ReceivedWatchEvent => ({
-    ...{ workload: 'watch', client, host: 'n1', shard: key === '' ? 0 : 1, key },
-    ...{ call: { op: 'hear', what, ...more }, startMs, endMs: atMs, outcome: { kind: 'ok', revision } },
+    workload: 'watch',
+    client,
+    host: 'n1',
+    shard: key === '' ? 0 : 1,
+    key,
+    call: { op: 'hear', what, ...more },
+    startMs,
+    endMs: atMs,
+    outcome: { kind: 'ok', revision },
   });
 const w = hears('w1');
 const scan = hears('scan');
@@ -73,7 +80,9 @@ test('a legitimate event sequence passes', (t) => {
     w(21, 'put', 'k', 8, value('4')),
     w(30, 'caughtUp', '', 0, { isFresh: true }, 25),
     w(40, 'last'),
-    ...[scan(35, 'begin'), scan(36, 'put', 'k', 8, value('4')), scan(36, 'caughtUp', '', 0, { isFresh: true }, 35)],
+    scan(35, 'begin'),
+    scan(36, 'put', 'k', 8, value('4')),
+    scan(36, 'caughtUp', '', 0, { isFresh: true }, 35),
   ];
   t.deepEqual(words(operations, heard), []);
 });
@@ -155,9 +164,12 @@ test('writes from before a watcher started do not count as lag', (t) => {
 test('lag runs from the acknowledgement of a write to its event, except while the watcher is disconnected', (t) => {
   const operations = [k.put(0, '1', 1), k.put(10, '2', 2), k.put(20, '3', 3), k.put(50, '4', 4), k.put(90, '5', 5)];
   const heard = [
-    ...[w(0, 'begin'), w(5, 'put', 'k', 1, value('1')), w(5, 'caughtUp')],
+    w(0, 'begin'),
+    w(5, 'put', 'k', 1, value('1')),
+    w(5, 'caughtUp'),
     w(31, 'put', 'k', 3, value('3')),
-    ...[w(60, 'goOn'), w(62, 'put', 'k', 4, value('4'))],
+    w(60, 'goOn'),
+    w(62, 'put', 'k', 4, value('4')),
     w(90.5, 'put', 'k', 5, value('5')),
   ];
   const delays = delaysOf(operations, heard);

@@ -204,7 +204,10 @@ test('a response reports how many nodes have a write, and whether they are the r
   const facts = { context: Buffer.of(1), values: [], copies: 1, isQuorumMissed: true, isOverlapping: false };
   cluster.script = ({ requestId }) => result(requestId, { merged: encodeMergeFacts(facts) });
   t.deepEqual(await clock.until(client.put('siblings', 'k', 'v')), {
-    ...{ revision: 0, context: 'AQ', copies: 1, quorum: 'missed' },
+    revision: 0,
+    context: 'AQ',
+    copies: 1,
+    quorum: 'missed',
   });
 });
 

@@ -25,8 +25,14 @@ async function recallOf(kind: OperationKind): Promise<Operation | undefined> {
     const isDecision = decodeStep(operation.value).kind === StepKind.Decide;
     const decided = isDecision && decisions.push(operation) > 2 ? TransactionStatus.Done : TransactionStatus.Aborted;
     const value = encodeTransactionAnswer({
-      ...{ status: isDecision ? decided : TransactionStatus.Blocked, attempt: emptyBytes, branch: Branch.Then },
-      ...{ outcomes: [], elseOutcomes: [], holds: false, timeMs: 0, expiresAtMs: 0 },
+      status: isDecision ? decided : TransactionStatus.Blocked,
+      attempt: emptyBytes,
+      branch: Branch.Then,
+      outcomes: [],
+      elseOutcomes: [],
+      holds: false,
+      timeMs: 0,
+      expiresAtMs: 0,
     });
     return { value };
   };
@@ -34,7 +40,10 @@ async function recallOf(kind: OperationKind): Promise<Operation | undefined> {
   const parts = { clock: systemClock, random: systemRandom, routes, submit, newIdentity: () => 'identity' };
   const home = { bucketId: bucketId(1), key: Buffer.from('a') };
   const transaction = {
-    ...{ home, comparisons: [], thenDo: [{ ...home, kind, value: emptyBytes, ttlMs: 0, place: 0 }], elseDo: [] },
+    home,
+    comparisons: [],
+    thenDo: [{ ...home, kind, value: emptyBytes, ttlMs: 0, place: 0 }],
+    elseDo: [],
     execution: new Execution(systemClock),
     receipt: { place: 1, code: okCode, revision: 0, found: true, value: emptyBytes },
   };

@@ -49,7 +49,9 @@ class Target {
 function pageOf(history: string, keys: readonly string[], since: string | undefined): MirroredPage {
   const isReset = since !== undefined && since !== history;
   const changes = (since === history ? [] : keys).map((key) => ({
-    ...{ key: Buffer.from(key), value: Buffer.from('v'), expiresAtMs: 0 },
+    key: Buffer.from(key),
+    value: Buffer.from('v'),
+    expiresAtMs: 0,
     ...(key.includes('{') && { isLeased: true as const }),
   }));
   const resetReason = since === 'expired' || since === 'replaced' ? since : 'diverged';

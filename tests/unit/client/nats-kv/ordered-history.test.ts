@@ -10,12 +10,17 @@ import { NoopKvCodecs } from '../../../../src/client/nats-kv/keys.js';
 /** The page lacks the values of the keys that begin with `large`. `current` has the only retained revision of those keys. */
 async function historyOf(keys: readonly string[], current: Record<string, number>): Promise<readonly string[]> {
   const events = keys.map((key, at) => ({
-    ...{ op: 'put', key, revision: at + 1, writtenAtMs: 1 },
+    op: 'put',
+    key,
+    revision: at + 1,
+    writtenAtMs: 1,
     ...(!key.startsWith('large') && { value: 'v' }),
   }));
   const page = { events, since: '1', caughtUp: true, sequence: { ttlMs: 0, nowMs: 1 } };
   const asker = {
-    ...{ clock, checkBucket: async () => ({ isOrdered: true }), liveNode: async () => undefined },
+    clock,
+    checkBucket: async () => ({ isOrdered: true }),
+    liveNode: async () => undefined,
     ask: async () => ({ data: Buffer.from(JSON.stringify(page)), headers: new Map() }),
   };
   const bucket = new Bucket({ asker, name: 'b', codec: NoopKvCodecs() } as never);

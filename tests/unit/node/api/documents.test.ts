@@ -80,8 +80,19 @@ test('docs/internals/protocol.md has the messages of the schema, field by field'
   const schema = definitions(read('src', 'protocol', 'proto', 'kv.proto'));
   const described = describedIn(protocol);
   const needed = [
-    ...['Operation', 'OperationBatch', 'OperationResult', 'ResultBatch', 'ScanRequest', 'ScanPair', 'ScanPage'],
-    ...['ReplicaFacts', 'ReadIndexRequest', 'ReadIndexAnswer', 'ConditionKind', 'OperationKind', 'ConsistencyLevel'],
+    'Operation',
+    'OperationBatch',
+    'OperationResult',
+    'ResultBatch',
+    'ScanRequest',
+    'ScanPair',
+    'ScanPage',
+    'ReplicaFacts',
+    'ReadIndexRequest',
+    'ReadIndexAnswer',
+    'ConditionKind',
+    'OperationKind',
+    'ConsistencyLevel',
   ];
   for (const name of needed) t.true(described.has(name), name);
   for (const [name, body] of described) t.is(body, schema.get(name) ?? `${name} is not in the schema`);

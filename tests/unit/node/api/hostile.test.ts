@@ -22,7 +22,16 @@ type Sent = {
 const names = endpoints.map(({ name }) => name);
 const fieldNames = [
   ...Object.keys(requestHeaders),
-  ...['op', 'ops', 'key', 'keyB64', 'value', 'valueB64', 'ifAbsent', 'expectedValue', 'prefix', '__proto__'],
+  'op',
+  'ops',
+  'key',
+  'keyB64',
+  'value',
+  'valueB64',
+  'ifAbsent',
+  'expectedValue',
+  'prefix',
+  '__proto__',
 ];
 
 const scalar = fc.oneof(

@@ -24,8 +24,13 @@ test('in the subject form options and metadata are headers, and there is no revi
   const got = await ask('kv.get.siblings.k', '', { 'Kv-Read-Quorum': '2' });
   t.is(got.body, 'pears');
   t.deepEqual(got.headers, {
-    ...{ 'Kv-Consistency': 'quorum', 'Kv-Stale': 'false', 'Kv-Siblings': '2' },
-    ...{ 'Kv-Context': 'Mg', 'Kv-Copies': '2', 'Kv-Quorum': 'met', 'Kv-Overlap': 'false' },
+    'Kv-Consistency': 'quorum',
+    'Kv-Stale': 'false',
+    'Kv-Siblings': '2',
+    'Kv-Context': 'Mg',
+    'Kv-Copies': '2',
+    'Kv-Quorum': 'met',
+    'Kv-Overlap': 'false',
   });
   t.is((await ask('kv.members.siblings.k')).body, '["pears","plums"]');
 });
@@ -56,7 +61,9 @@ test('a JSON response lists all siblings', async (t) => {
   await json('kv.put.siblings', { key: 'k', value: 'plums', context: 'MA' });
   const facts = { ...served, context: 'Mg', ...merged, overlap: false };
   t.deepEqual(await json('kv.get.siblings', { key: 'k' }), {
-    ...{ key: 'k', value: 'pears', siblings: ['pears', 'plums'] },
+    key: 'k',
+    value: 'pears',
+    siblings: ['pears', 'plums'],
     ...facts,
   });
   t.deepEqual(await json('kv.exists.siblings', { key: 'k' }), { key: 'k', found: true, ...facts });

@@ -8,7 +8,9 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 function start(bus = new LocalBus(new VirtualClock())) {
   const seen: string[] = [];
   const named = new NamedRequests({
-    ...{ bus, cluster: 'test', nodeId: nodeId('n1') },
+    bus,
+    cluster: 'test',
+    nodeId: nodeId('n1'),
     mayAnswer: (subject) => !subject.startsWith('kv.'),
     execute: () => seen.push('executed'),
     refuse: () => seen.push('refused'),

@@ -19,8 +19,11 @@ const sizes = fc.oneof(
   fc.integer({ min: maxPayloadBytes - 400, max: maxPayloadBytes - 64 }),
 );
 const merged = encodeMergeFacts({
-  ...{ context: Buffer.from('context'), values: [], copies: 2 },
-  ...{ isQuorumMissed: false, isOverlapping: true },
+  context: Buffer.from('context'),
+  values: [],
+  copies: 2,
+  isQuorumMissed: false,
+  isOverlapping: true,
 });
 const outcomes = fc.record({
   code: usually(

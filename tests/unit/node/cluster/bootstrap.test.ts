@@ -33,7 +33,13 @@ class Place {
     const founding = foundingOf(nodes);
     const logger = { ...silentLogger, warn: (_: unknown, message: string) => void this.warnings.push(message) };
     return decideBeginning({
-      ...{ bus, clock, logger, nodeId: node, reached, hasData, founding },
+      bus,
+      clock,
+      logger,
+      nodeId: node,
+      reached,
+      hasData,
+      founding,
       stopping: stopping.signal,
     });
   }

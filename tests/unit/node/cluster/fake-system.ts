@@ -69,8 +69,15 @@ export class FakeSystem {
 }
 
 const usualFacts: NodeFacts = {
-  ...{ version: '0', zone: 'z', weight: 1, groups: 0, leaders: 0 },
-  ...{ diskFreeBytes: null, diskUsedBytes: null, mapEpoch: 1, startedAtMs: 0 },
+  version: '0',
+  zone: 'z',
+  weight: 1,
+  groups: 0,
+  leaders: 0,
+  diskFreeBytes: null,
+  diskUsedBytes: null,
+  mapEpoch: 1,
+  startedAtMs: 0,
 };
 
 export class FakeWatch implements NodeWatch {

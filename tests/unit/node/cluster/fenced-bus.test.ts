@@ -13,9 +13,18 @@ const mapOf = (digit: string, level = 16) =>
 
 const ofClients = [wire.mapSubject, wire.managerSubject, wire.adminSubject, wire.nodeSubject, wire.scanSubject];
 const ofNodes = [
-  ...[wire.raftSubject, wire.raftPartSubject, wire.snapshotSubject, wire.gossipSubject, wire.gossipAllSubject],
-  ...[wire.mapChangeSubject, wire.copiesSubject, wire.readIndexSubject, wire.termCheckSubject, wire.changesSubject],
-  ...[wire.relaySubject, wire.consumerSubject],
+  wire.raftSubject,
+  wire.raftPartSubject,
+  wire.snapshotSubject,
+  wire.gossipSubject,
+  wire.gossipAllSubject,
+  wire.mapChangeSubject,
+  wire.copiesSubject,
+  wire.readIndexSubject,
+  wire.termCheckSubject,
+  wire.changesSubject,
+  wire.relaySubject,
+  wire.consumerSubject,
 ];
 
 for (const subjectOf of [...ofClients, ...ofNodes]) {

@@ -432,7 +432,15 @@ test('there is no bootstrap and no manager before every founding node has its fo
     });
   }
   const server = new ManagerServer({
-    ...{ bus, clock, random, logger: silentLogger, host, watch, cluster: 'test', nodeId: n1, ...ownLevels },
+    bus,
+    clock,
+    random,
+    logger: silentLogger,
+    host,
+    watch,
+    cluster: 'test',
+    nodeId: n1,
+    ...ownLevels,
     onFatal: (reason) => t.fail(String(reason)),
   });
   server.start();

@@ -19,7 +19,10 @@ import { aMap, FakeSystem, fakeHost, n1, n2, n3 } from './fake-system.js';
 
 const first = aMap(2, [n1, n2, n3]);
 const changeTo = (epoch: number): MapChange => ({
-  ...{ epoch, atMs: 0, kind: 'settingsChanged', summary: '' },
+  epoch,
+  atMs: 0,
+  kind: 'settingsChanged',
+  summary: '',
   settings: { ...usualSettings, maxMoves: epoch },
 });
 const maps = [first];

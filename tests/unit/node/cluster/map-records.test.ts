@@ -118,8 +118,13 @@ test('a change written over the records of a map gives the records of the next m
       });
       const { nodes: added, settings } = other;
       const change: MapChange = {
-        ...{ epoch: before.epoch + 1, atMs: 7, kind: 'moveBegan', summary: '' },
-        ...{ nodes: added, shards, settings },
+        epoch: before.epoch + 1,
+        atMs: 7,
+        kind: 'moveBegan',
+        summary: '',
+        nodes: added,
+        shards,
+        settings,
       };
       const after = applyChange(before, change);
       const records = recordsOf(foundingRecords(before, founded(before.epoch), 100));

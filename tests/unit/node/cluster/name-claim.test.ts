@@ -25,7 +25,14 @@ function fixture() {
       process.state = messageOf(error);
     };
     const name = new NameClaim({
-      ...{ bus, clock, random, onFatal, logger: silentLogger, cluster: 'test', nodeId: n1, stopping: stop.signal },
+      bus,
+      clock,
+      random,
+      onFatal,
+      logger: silentLogger,
+      cluster: 'test',
+      nodeId: n1,
+      stopping: stop.signal,
       notebook: { lastIncarnation: async () => ({ incarnation }), nextIncarnation: async () => incarnation + 1 },
       location: { pid: incarnation, host: 'box', directory: '/data' },
     });

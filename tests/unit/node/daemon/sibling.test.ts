@@ -22,7 +22,9 @@ test('a new sibling sends no command to another cluster of the same name', async
   };
   const sibling = new Sibling(
     {
-      ...{ clock, logger, stopping: new AbortController().signal },
+      clock,
+      logger,
+      stopping: new AbortController().signal,
       notebook: { savedMap: async () => undefined },
       clusterId: async () => 'own',
       connect: async () => ({ manage, close: async () => {} }),

@@ -78,7 +78,10 @@ test.serial('by default spans are JSON, and a login in the URL is sent as a head
   });
   t.like(scope, { name: 'ringraft', version: '1' });
   t.like(spans[0], {
-    ...{ traceId: parent.traceId, parentSpanId: parent.spanId, name: 'put cities', kind: 2 },
+    traceId: parent.traceId,
+    parentSpanId: parent.spanId,
+    name: 'put cities',
+    kind: 2,
     startTimeUnixNano: '1790000000000500000',
     endTimeUnixNano: '1790000000001750000',
   });

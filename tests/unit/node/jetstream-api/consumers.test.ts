@@ -32,7 +32,11 @@ function start(changes: number, maxBytes: number) {
     onChange: (_subject: string | undefined): void => {},
   };
   const consumers = new Consumers({
-    ...{ clock, logger: silentLogger, cluster: 'test', mayAnswer: () => true, maxBytes },
+    clock,
+    logger: silentLogger,
+    cluster: 'test',
+    mayAnswer: () => true,
+    maxBytes,
     bus: {
       newInbox: () => 'inbox',
       onError: () => () => {},

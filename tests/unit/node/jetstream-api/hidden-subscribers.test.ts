@@ -23,7 +23,11 @@ function start(announced: readonly string[] = []) {
   };
   const entries = [{ op: 'put', key: 'k', revision: 1, value: Buffer.from('v'), valueBytes: 1 }];
   const consumers: Consumers = new Consumers({
-    ...{ clock, logger, cluster: 'test', mayAnswer: () => true, maxBytes: 1_000_000 },
+    clock,
+    logger,
+    cluster: 'test',
+    mayAnswer: () => true,
+    maxBytes: 1_000_000,
     bus: {
       newInbox: () => 'inbox',
       onError: () => () => {},

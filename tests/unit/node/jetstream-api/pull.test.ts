@@ -32,7 +32,12 @@ function start({ maxBytes = 1_000_000, reaches = (_: string): boolean => true } 
     flush: async (): Promise<void> => {},
   };
   const consumers = new Consumers({
-    ...{ clock, logger: silentLogger, cluster: 'test', mayAnswer: () => true, maxBytes, leaf },
+    clock,
+    logger: silentLogger,
+    cluster: 'test',
+    mayAnswer: () => true,
+    maxBytes,
+    leaf,
     bus: {
       newInbox: () => 'inbox',
       onError: () => () => {},

@@ -50,7 +50,10 @@ test('a source that the budget ends to make space for its own page stays charged
     return true;
   });
   const parts = {
-    ...{ clock: systemClock, logger: silentLogger, listingBudget: new Budget(1000, () => false), pageBudget },
+    clock: systemClock,
+    logger: silentLogger,
+    listingBudget: new Budget(1000, () => false),
+    pageBudget,
     client: { bucketNamed: async () => bucket },
     watches: { answer: async () => ({ entries, since: 'token', isCaughtUp: true }) },
   };

@@ -41,8 +41,14 @@ const errorOf = async (parts: StreamParts, config: Record<string, unknown>): Pro
 
 test('a bucket that clients manage conflicts with every setting that a program can choose', async (t) => {
   const config = {
-    ...{ description: 'd', metadata: { a: 'b' }, max_bytes: 1000, max_msg_size: 10 },
-    ...{ storage: 'memory', compression: 's2', num_replicas: 3, discard: 'new' },
+    description: 'd',
+    metadata: { a: 'b' },
+    max_bytes: 1000,
+    max_msg_size: 10,
+    storage: 'memory',
+    compression: 's2',
+    num_replicas: 3,
+    discard: 'new',
   };
   const configured = async (level?: number) => {
     const parts = partsOf({ ordered: true, ringTag: 2 }, true, level);
@@ -67,8 +73,14 @@ test("an administrator's bucket conflicts only with settings that change what it
   const parts = partsOf({ maxBytes: 1000, maxValueBytes: 10 });
   t.is(await errorOf(parts, { storage: 'memory', num_replicas: 3, placement: { cluster: 'east' } }), undefined);
   for (const config of [
-    ...[{ max_msgs_per_subject: 2 }, { max_msgs_per_subject: -1 }, { max_age: 1e9 }, { max_bytes: 1 }],
-    ...[{ max_msgs: 5 }, { retention: 'interest' }, { subjects: ['other.>'] }, { discard_new_per_subject: true }],
+    { max_msgs_per_subject: 2 },
+    { max_msgs_per_subject: -1 },
+    { max_age: 1e9 },
+    { max_bytes: 1 },
+    { max_msgs: 5 },
+    { retention: 'interest' },
+    { subjects: ['other.>'] },
+    { discard_new_per_subject: true },
   ])
     t.is(await errorOf(parts, config), 10058, JSON.stringify(config));
 });

@@ -12,10 +12,25 @@ function ttlOf(text: string, bucketTtlMs = 0): number | string | undefined {
 
 test('a TTL is a Go duration or a number of seconds', (t) => {
   const expected = {
-    ...{ '90': 90_000, '1h0m1s': 3_601_000, '+5s': 5000, '.5h': 1_800_000, '1.m': 60_000, '1.1s': 1100 },
-    ...{ '5000000us': 5000, '5000000µs': 5000, '5000000μs': 5000, '9000000000ns': 9000, '200000h': maxTtlMs },
-    ...{ '': undefined, '00': undefined, '0': 'invalid', '0s': 'invalid', '-5s': 'invalid', '5s5': 'invalid' },
-    ...{ '500ms': 500, '2 days': 172_800_000 },
+    '90': 90_000,
+    '1h0m1s': 3_601_000,
+    '+5s': 5000,
+    '.5h': 1_800_000,
+    '1.m': 60_000,
+    '1.1s': 1100,
+    '5000000us': 5000,
+    '5000000µs': 5000,
+    '5000000μs': 5000,
+    '9000000000ns': 9000,
+    '200000h': maxTtlMs,
+    '': undefined,
+    '00': undefined,
+    '0': 'invalid',
+    '0s': 'invalid',
+    '-5s': 'invalid',
+    '5s5': 'invalid',
+    '500ms': 500,
+    '2 days': 172_800_000,
   };
   t.deepEqual(Object.fromEntries(Object.keys(expected).map((text) => [text, ttlOf(text)])), expected);
 });

@@ -53,7 +53,12 @@ async function startNode(t: ExecutionContext) {
   const journal = new Journal({ wal, store, clock, onFatal });
   const map = aClusterMap(nodes, [aMapShard({ id: theShard, arcStart: 0, arcEnd: ringSize }, nodes)]);
   const copies = new ReplicaSet({
-    ...{ store, journal, clock, onFatal, random: seededRandom(1), logger: silentLogger },
+    store,
+    journal,
+    clock,
+    onFatal,
+    random: seededRandom(1),
+    logger: silentLogger,
     layout: new ShardLayout(new LocalMap(map)),
     keepMap: async () => {},
     isNew: () => false,

@@ -23,7 +23,10 @@ function start(directoryLevel: DirectoryLevel = fixedDirectoryLevel, group?: unk
     },
   };
   const parts = {
-    ...{ bus, clock, replicas, options: { cluster: 'test', nodeId: n1 } },
+    bus,
+    clock,
+    replicas,
+    options: { cluster: 'test', nodeId: n1 },
     maps: new LocalMap(aClusterMap([n1], [])),
     directoryLevel,
     system: { hasRecords: false },

@@ -81,7 +81,11 @@ function stoppingLeader(voters = [1, 2, 3]) {
   const progress = [2, 3].map((id) => ({ replicaId: id, recentlyActive: true, matchIndex: 100, state: 'replicate' }));
   const status = { transferringTo: 0, progress };
   const raft = {
-    ...{ isLeader: true, lastIndex: 100, currentTerm: 7, status, configuration: { voters } },
+    isLeader: true,
+    lastIndex: 100,
+    currentTerm: 7,
+    status,
+    configuration: { voters },
     progressOf: (id: number) => progress[id - 2],
     isResponsive: (id: number) => !dead.has(id),
     transferLeadership(to: number) {

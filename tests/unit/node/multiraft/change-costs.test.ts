@@ -24,7 +24,10 @@ function started(ringBytes = 1024 * 1024) {
   const group = { shardId: 1, isReadable: true, raft: { isLeader: true, hearsQuorum: () => true } } as unknown as Group;
   const value = Buffer.alloc(50_000);
   const server = new ChangeServer({
-    ...{ clock, bus: { maxPayloadBytes: 1_000_000 }, groups: { get: () => group }, maps: { hasSplits: false } },
+    clock,
+    bus: { maxPayloadBytes: 1_000_000 },
+    groups: { get: () => group },
+    maps: { hasSplits: false },
     store: {
       rememberValues: () => {},
       revisionOf: () => head.revision,
@@ -39,7 +42,11 @@ function started(ringBytes = 1024 * 1024) {
   } as unknown as ChangeServerParts);
   const answers: ChangesAnswer[] = [];
   return {
-    ...{ clock, server, counts, answers, ring },
+    clock,
+    server,
+    counts,
+    answers,
+    ring,
     write(bucketId: number, key: string): void {
       head.revision++;
       ring.note(head, KeyChange.Put, bucketId as BucketId, Buffer.from(key), undefined, 0);

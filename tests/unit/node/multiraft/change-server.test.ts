@@ -52,7 +52,9 @@ function pollAll(scene: PollScene): ChangesAnswer[] {
   const shards = Array.from({ length: shardCount }, (_, at) => at + 1);
   const change = { revision: 1, kind: KeyChange.Put, bucketId: 1, key: Buffer.alloc(keyBytes), expiresAtMs: 0 };
   const group = (shardId: number) => ({
-    ...{ shardId, isReadable: true, leaderNode: 'n'.repeat(60) },
+    shardId,
+    isReadable: true,
+    leaderNode: 'n'.repeat(60),
     raft: { isLeader: shardId <= ledCount, hearsQuorum: () => true },
   });
   const server = new ChangeServer({
@@ -93,11 +95,17 @@ const scenes: Record<string, PollScene & { readonly lacksValue: boolean }> = {
     lacksValue: true,
   },
   'a value that fits only without its long key': {
-    ...{ maxPayloadBytes: 81_920, shardCount: 2, valueBytes: 64_000, keyBytes: 20_000 },
+    maxPayloadBytes: 81_920,
+    shardCount: 2,
+    valueBytes: 64_000,
+    keyBytes: 20_000,
     lacksValue: true,
   },
   'many shards that other nodes lead': {
-    ...{ maxPayloadBytes: 32_768, shardCount: 1024, ledCount: 40, valueBytes: 1000 },
+    maxPayloadBytes: 32_768,
+    shardCount: 1024,
+    ledCount: 40,
+    valueBytes: 1000,
     lacksValue: false,
   },
 };

@@ -18,8 +18,14 @@ import {
 const mirror = { id: 5, name: 'copy', ringTag: 1, mirror: { from: 'paris', bucket: 'copy' } } as MapBucket;
 
 const operation = (kind: OperationKind, value: Buffer, bucketId = 5): TransactionOperation => ({
-  ...{ kind, value, bucketId: bucketId as BucketId, key: Buffer.from('key') },
-  ...{ ttlMs: 0, place: 0, maxValueBytes: 0, maxVersions: 1 },
+  kind,
+  value,
+  bucketId: bucketId as BucketId,
+  key: Buffer.from('key'),
+  ttlMs: 0,
+  place: 0,
+  maxValueBytes: 0,
+  maxVersions: 1,
 });
 const version = (revision: number, bucketId?: number): TransactionOperation => {
   const versions = [{ revision, writtenAtMs: 1, kind: KeyChange.Put, value: emptyBytes }];

@@ -175,7 +175,10 @@ function reads(isReadable = true) {
   };
   const group = { isReadable, raft: { appliedIndex: 7 }, replicaId: replicaId(1) as ReplicaId } as unknown as Group;
   const parts = {
-    ...{ clock: line.clock, store, largeAnswers: line.answers, groups: groupsOf() },
+    clock: line.clock,
+    store,
+    largeAnswers: line.answers,
+    groups: groupsOf(),
     answer: (_: unknown, result: OperationResult) => void answered.push(result),
     waitsForTransaction: () => false,
   };

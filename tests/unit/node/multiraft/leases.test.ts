@@ -78,7 +78,13 @@ async function started(history = 0) {
     keeper.serve(group, { operation: putOperation(fields), replyTo: 'me', takenAt: 0, steps: undefined });
   };
   return {
-    ...{ clock, fixture, raft, group, keeper, proposed, maps },
+    clock,
+    fixture,
+    raft,
+    group,
+    keeper,
+    proposed,
+    maps,
     renew: () => ask(OperationKind.RenewLease),
     end: (revision = 0) => ask(OperationKind.EndLease, revision),
     show: () => ask(OperationKind.ShowLease),
@@ -275,9 +281,14 @@ test('the migration attaches keys whose record a restore overwrote, alike on rep
   const [leader, follower] = [await started(), await StoreFixture.start()];
   const lock = '{jobs}/lock/1f';
   const commands: readonly CommandSpec[] = [
-    ...[grant(), put('{jobs}/a'), grant(lock), { key: lock, value: '{}', lease: [lock, 0] as const }],
+    grant(),
+    put('{jobs}/a'),
+    grant(lock),
+    { key: lock, value: '{}', lease: [lock, 0] as const },
     ...[grant(), grant(lock)].map((one) => ({ ...one, bucketId: 2 })),
-    ...[restored('{jobs}/a', name, 2), restored(lock, lock, 4), { key: lock, bucketId: 2 }],
+    restored('{jobs}/a', name, 2),
+    restored(lock, lock, 4),
+    { key: lock, bucketId: 2 },
   ];
   for (const replica of [leader.fixture, follower]) await replica.apply({ featureLevel: legacyLevel, commands });
   for (const replica of [leader.fixture, follower]) await replica.sync();

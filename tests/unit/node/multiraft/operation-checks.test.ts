@@ -88,8 +88,12 @@ async function outcomeOf(
     }),
     groups: {
       get: () => ({
-        ...{ raft: { isLeader: true, unapplied: [] }, builder: { add: () => true, forEach: () => {} }, whileFull },
-        ...{ newReads: [], proposals: [], lockedWrites: [] },
+        raft: { isLeader: true, unapplied: [] },
+        builder: { add: () => true, forEach: () => {} },
+        whileFull,
+        newReads: [],
+        proposals: [],
+        lockedWrites: [],
       }),
       mark: () => {
         accepted = true;

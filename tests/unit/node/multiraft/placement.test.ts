@@ -11,7 +11,9 @@ const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, No
 test('the leader of a moving shard takes a step at the first tick after the move has advanced, and only then', (t) => {
   const progress = { state: 'snapshot' };
   const raft = {
-    ...{ isLeader: false, isConfigurationCommitted: true, configurationIndex: 7 },
+    isLeader: false,
+    isConfigurationCommitted: true,
+    configurationIndex: 7,
     configuration: { learners: [9] },
     progressOf: () => progress,
   };

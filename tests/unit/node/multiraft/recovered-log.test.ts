@@ -48,13 +48,25 @@ test('the log of a node that has started holds none of the recovered entries', a
   const store = await StateMachine.open(engine, { clock, cacheBytes: 1000, files, onFailure: onFatal });
   await Host.start(
     {
-      ...{ clock, wal, store, onFatal, random: seededRandom(1), logger: silentLogger, bus: new LocalBus(clock) },
-      ...{ notebook: new NodeMetadata(engine, clock), snapshotFiles: files },
+      clock,
+      wal,
+      store,
+      onFatal,
+      random: seededRandom(1),
+      logger: silentLogger,
+      bus: new LocalBus(clock),
+      notebook: new NodeMetadata(engine, clock),
+      snapshotFiles: files,
       // The node has no replica that could need an entry.
       maps: new LocalMap(withoutSystem(aClusterMap([id], []))),
     },
     {
-      ...{ nodeId: id, cluster: 'test', version: 'test', incarnation: 1, mayFound: false, limits: {} as never },
+      nodeId: id,
+      cluster: 'test',
+      version: 'test',
+      incarnation: 1,
+      mayFound: false,
+      limits: {} as never,
       raft: { ...usualTimings, maxAppendBytes: 1000, maxInflightAppends: 4, maxUncommittedBytes: 100_000 },
     },
   );

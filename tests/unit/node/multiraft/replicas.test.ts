@@ -137,7 +137,11 @@ class Fixture {
     this.replicas = new Replicas(
       { ...parts, groups: this.groups, removalFollowers, keepMap },
       {
-        ...{ nodeId: this.setting.node ?? n1, version: 'test', incarnation: 1, cluster: 'test', mayFound: true },
+        nodeId: this.setting.node ?? n1,
+        version: 'test',
+        incarnation: 1,
+        cluster: 'test',
+        mayFound: true,
         raft: { ...usualTimings, maxAppendBytes: 1000, maxInflightAppends: 4, maxUncommittedBytes: 100_000 },
         limits: {} as never,
       },
@@ -182,7 +186,10 @@ class Fixture {
 }
 
 const invitation: Invitation = {
-  ...{ op: 'hostReplica', shardId: 1, term: 5, configurationIndex: 20 },
+  op: 'hostReplica',
+  shardId: 1,
+  term: 5,
+  configurationIndex: 20,
   members: [2, 3],
 };
 

@@ -60,8 +60,18 @@ function fixture() {
   const ask = async (level: ConsistencyLevel, timeoutMs = 0): Promise<{ page?: ScanPage }> => {
     const none = Buffer.alloc(0);
     const request = encodeScanRequest({
-      ...{ bucketId: 1 as never, gte: none, lt: none, limit: 1000, keysOnly: false, reverse: false, level },
-      ...{ shards, maxBytes: 0, mapEpoch: 0, withOver: false, timeoutMs },
+      bucketId: 1 as never,
+      gte: none,
+      lt: none,
+      limit: 1000,
+      keysOnly: false,
+      reverse: false,
+      level,
+      shards,
+      maxBytes: 0,
+      mapEpoch: 0,
+      withOver: false,
+      timeoutMs,
     });
     const answered: { page?: ScanPage } = {};
     void bus.request('_kv.test.scan.n1', request).then(({ payload }) => {

@@ -76,7 +76,10 @@ for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
     const answers: OperationResult[] = [];
     const bus = new LocalBus(clock);
     const reads = new LocalReplicaReads({
-      ...{ bus, clock, store, groups: groupsOf() },
+      bus,
+      clock,
+      store,
+      groups: groupsOf(),
       largeAnswers: new LargeResponses(bus, clock),
       answers: { answer: (_, result) => answers.push(result) },
     });

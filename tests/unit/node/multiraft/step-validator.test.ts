@@ -26,10 +26,22 @@ function refusalIn(bucket: MapBucket): string | undefined {
   const name = { bucketId: bucket.id, key: storedKeyIn(bucket, Buffer.from('key')) };
   const compared = { part: ComparedPart.LastRevision, operator: ComparisonOperator.Equal, revision: 0 };
   const value = encodeStep({
-    ...{ kind: StepKind.Transact, attempt: emptyBytes, home: null, branch: Branch.None },
-    ...{ comparisons: [{ ...name, ...compared, value: emptyBytes }], thenDo: [], elseDo: [], keys: [], attempts: [] },
-    ...{ requestClient: emptyBytes, requestSequence: 0, notAfterMs: 0, maxJsonBytes: 0 },
-    ...{ othersHold: false, othersThen: [], othersElse: [] },
+    kind: StepKind.Transact,
+    attempt: emptyBytes,
+    home: null,
+    branch: Branch.None,
+    comparisons: [{ ...name, ...compared, value: emptyBytes }],
+    thenDo: [],
+    elseDo: [],
+    keys: [],
+    attempts: [],
+    requestClient: emptyBytes,
+    requestSequence: 0,
+    notAfterMs: 0,
+    maxJsonBytes: 0,
+    othersHold: false,
+    othersThen: [],
+    othersElse: [],
   });
   const operation = putOperation({ ...name, kind: OperationKind.Transaction, value, maxOldValueBytes: 1000 });
   return new StepValidator(parts as unknown as StepValidatorParts).complete(operation, shardId, 1)?.message;

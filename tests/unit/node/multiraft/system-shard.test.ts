@@ -73,7 +73,14 @@ function fixture() {
   });
   return {
     clock,
-    ...{ state, held, mutations, proposals, entries, confirmations, pages, system },
+    state,
+    held,
+    mutations,
+    proposals,
+    entries,
+    confirmations,
+    pages,
+    system,
     marked: () => marked,
     hold(texts: readonly string[]) {
       pairs = texts.map((text) => ({ key: Buffer.from(text), value: Buffer.from(`value of ${text}`) }));

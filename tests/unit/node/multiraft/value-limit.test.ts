@@ -52,7 +52,10 @@ test("appends stop at the lower of the bucket's limit and the node's", (t) => {
 test('a restore brings a large value only into a cluster that can hold it, whatever the setting', (t) => {
   const restored = (...sizes: number[]): Buffer => {
     const versions = sizes.map((bytes, at) => ({
-      ...{ revision: 9 - at, writtenAtMs: 1, kind: KeyChange.Put, value: Buffer.alloc(bytes) },
+      revision: 9 - at,
+      writtenAtMs: 1,
+      kind: KeyChange.Put,
+      value: Buffer.alloc(bytes),
     }));
     return encodeRestored({ versions, expiresAtMs: 0 });
   };

@@ -46,11 +46,9 @@ function fixture() {
     times: { note: () => {}, flush: () => {} },
   });
   const writes = new ShardWrites({
-    ...{
-      clock: systemClock,
-      store: { foresee: () => {}, oldValues: { bytesFor: () => 0 }, calls: { hasSucceeded: () => false } } as never,
-      groups: [] as never,
-    },
+    clock: systemClock,
+    store: { foresee: () => {}, oldValues: { bytesFor: () => 0 }, calls: { hasSucceeded: () => false } } as never,
+    groups: [] as never,
     options: { limits: { maxValueBytes: 100 } } as never,
     bus: { maxPayloadBytes: 2 ** 20 },
     maps: { featureLevel: newestFeatureLevel, current: {} } as never,

@@ -15,8 +15,12 @@ test('one probe that was lost before a node reconnected does not make its former
   };
   const bus = { subscribe, publish: () => {}, isConnected: () => true, newInbox: () => 'inbox' } as unknown as Bus;
   const probes = new ConnectionProbes({
-    ...{ bus, cluster: 'test', nodeId: own.node },
-    ...{ own: () => own, hears: () => true, onChange: () => {} },
+    bus,
+    cluster: 'test',
+    nodeId: own.node,
+    own: () => own,
+    hears: () => true,
+    onChange: () => {},
   });
   probes.listen();
   receive({ payload: encodePresence({ from: peer }) });

@@ -44,8 +44,16 @@ function start(flush: () => Promise<void> = async () => {}, isTapped = false) {
     return { cancel: () => {} };
   };
   const reception = new NodeReception({
-    ...{ bus, leaf: undefined, clock: { ...systemClock, after }, logger: silentLogger, cluster: 'test', nodeId: own },
-    ...{ map: () => map as unknown as ClusterMap, hears: () => true, leaderOf: () => own, hasStrays: () => false },
+    bus,
+    leaf: undefined,
+    clock: { ...systemClock, after },
+    logger: silentLogger,
+    cluster: 'test',
+    nodeId: own,
+    map: () => map as unknown as ClusterMap,
+    hears: () => true,
+    leaderOf: () => own,
+    hasStrays: () => false,
   });
   for (let at = 0; at < 40; at++) reception.subscribe('receiver', `s${at}`, 'kv', () => {});
   reception.start();

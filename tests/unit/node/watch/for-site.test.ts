@@ -20,7 +20,10 @@ const shard = 1 as ShardId;
 const bucket = { id: 3 as BucketId, name: 'carts', merging: { kind: 'siblings' } };
 const value = (actor: number, number: number): CrdtObject['entries'][number] => ({
   ...blankEntry,
-  ...{ kind: EntryKind.Value, actor, number, value: Buffer.from('x') },
+  kind: EntryKind.Value,
+  actor,
+  number,
+  value: Buffer.from('x'),
 });
 
 const changed: Record<string, CrdtObject> = {
@@ -66,7 +69,11 @@ async function ask(since: string | undefined, selectionNumber = 5) {
     {
       bucket: bucket as never,
       selection: { prefix: Buffer.alloc(0), isExact: false },
-      ...{ since, timeoutMs: 1000, isFresh: false, isForSite: true, events: events as never },
+      since,
+      timeoutMs: 1000,
+      isFresh: false,
+      isForSite: true,
+      events: events as never,
       turns: new ReadAdmission(new ReadQueues(clock), 1000),
     },
   );

@@ -30,7 +30,9 @@ test('a backfill through deleted keys ends its page at the budget, and the next 
   const ask = (since: string | undefined) =>
     new LeaderlessRequest(
       {
-        ...{ clock, selectionNumber: 1, listener: new Listener(clock) },
+        clock,
+        selectionNumber: 1,
+        listener: new Listener(clock),
         copies: {
           arcs: { shardAt: () => shardId, shards: [shardId], foundingCount: 1 },
           find,
@@ -42,7 +44,10 @@ test('a backfill through deleted keys ends its page at the budget, and the next 
       {
         bucket: { id: 1, merging: { kind: 'siblings' } } as never,
         selection: { prefix: Buffer.alloc(0), isExact: false },
-        ...{ since, timeoutMs: 1000, isFresh: false, events: pagesOf(10).begin() },
+        since,
+        timeoutMs: 1000,
+        isFresh: false,
+        events: pagesOf(10).begin(),
         turns: new ReadAdmission(new ReadQueues(clock), 1000),
       },
     ).answer();

@@ -58,11 +58,19 @@ class Node {
     this.watches?.stop();
     const { clock } = this;
     this.watches = new Watches({
-      ...{ bus: new LocalBus(clock), clock, cluster: 'test', nodeId: node },
+      bus: new LocalBus(clock),
+      clock,
+      cluster: 'test',
+      nodeId: node,
       own: { ask: (request, done) => this.ask(request, done), countLimit: (name) => void this.limits[name]++ },
       map: {
-        ...{ level: newestFeatureLevel, ...unsplit([1] as ShardId[]), isRemoved: () => false, follows: () => false },
-        ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
+        level: newestFeatureLevel,
+        ...unsplit([1] as ShardId[]),
+        isRemoved: () => false,
+        follows: () => false,
+        leaderOf: () => node,
+        replicasOf: () => [node],
+        followLeaders: () => {},
       },
       client: { getMany: async (_, keys) => keys.map((key) => this.get(String(key))), scan: (_, of) => this.scan(of) },
     });
@@ -107,8 +115,13 @@ class Node {
     const page = removals ? this.removals.filter(({ revision }) => revision >= since).slice(0, 1000) : [];
     this.counts.records += page.length;
     const changes = page.map(({ key, revision }) => ({
-      ...{ key: Buffer.from(key), revision, kind: KeyChange.Delete, bucketId: 1 },
-      ...{ value: Buffer.alloc(0), lacksValue: false, expiresAtMs: 0 },
+      key: Buffer.from(key),
+      revision,
+      kind: KeyChange.Delete,
+      bucketId: 1,
+      value: Buffer.alloc(0),
+      lacksValue: false,
+      expiresAtMs: 0,
     }));
     const revision = page[999]?.revision ?? this.revision;
     const isForgotten = !removals && since > 0 && since <= revision;

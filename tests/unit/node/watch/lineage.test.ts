@@ -88,11 +88,20 @@ class Cluster {
   start(current = founded) {
     const { bus, clock } = this;
     const watches = new Watches({
-      ...{ bus, clock, cluster: 'test', nodeId: node },
+      bus,
+      clock,
+      cluster: 'test',
+      nodeId: node,
       own: { ask: (request, done) => this.tell(request, done), countResets: (reason) => this.resets.push(reason) },
       map: {
-        ...{ current, level: newestFeatureLevel, ...unsplit([shard.id]), isRemoved: () => false, follows: () => false },
-        ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
+        current,
+        level: newestFeatureLevel,
+        ...unsplit([shard.id]),
+        isRemoved: () => false,
+        follows: () => false,
+        leaderOf: () => node,
+        replicasOf: () => [node],
+        followLeaders: () => {},
       },
       client: { getMany: async () => [], scan: async function* () {} },
     });
@@ -222,8 +231,14 @@ test('a token that is too long for a header names no history, and still resumes'
 
 const identity = { cluster: 'c'.repeat(16), bucket: 'b'.repeat(16) };
 const placeAt = (since: readonly number[], numbers: readonly number[]): Place => ({
-  ...{ bucketId: 1, selection: 2 ** 31, isTold: true, ahead: undefined, reading: undefined },
-  ...{ since, identity, numbers },
+  bucketId: 1,
+  selection: 2 ** 31,
+  isTold: true,
+  ahead: undefined,
+  reading: undefined,
+  since,
+  identity,
+  numbers,
 });
 
 test('joined tokens claim the greater revision of each shard, under its own number', (t) => {

@@ -38,8 +38,13 @@ test('missed changes are requested from all shards at once', async (t) => {
         const since = request.since[at] as number;
         if (since > revision.newest) return [];
         const changes = Array.from({ length: since === 0 ? 0 : revision.newest + 1 - since }, (_, after) => ({
-          ...{ revision: since + after, kind: KeyChange.Put, bucketId: 1, key: Buffer.from(`${shard}`) },
-          ...{ value: Buffer.from('v'), lacksValue: false, expiresAtMs: 0 },
+          revision: since + after,
+          kind: KeyChange.Put,
+          bucketId: 1,
+          key: Buffer.from(`${shard}`),
+          value: Buffer.from('v'),
+          lacksValue: false,
+          expiresAtMs: 0,
         }));
         return [{ shard, revision: revision.newest, isForgotten: false, changes }];
       });
@@ -51,15 +56,19 @@ test('missed changes are requested from all shards at once', async (t) => {
   }
   const watchesOf = (name: string): Watches =>
     new Watches({
-      ...{ bus, clock, cluster: 'test', nodeId: nodeId(name), own: { ask: () => t.fail() } },
+      bus,
+      clock,
+      cluster: 'test',
+      nodeId: nodeId(name),
+      own: { ask: () => t.fail() },
       map: {
-        ...{
-          level: newestFeatureLevel,
-          ...unsplit(shards),
-          isRemoved: () => false,
-          follows: () => false,
-        },
-        ...{ leaderOf, replicasOf: (shard) => [leaderOf(shard)], followLeaders: () => {} },
+        level: newestFeatureLevel,
+        ...unsplit(shards),
+        isRemoved: () => false,
+        follows: () => false,
+        leaderOf,
+        replicasOf: (shard) => [leaderOf(shard)],
+        followLeaders: () => {},
       },
       client: { getMany: async () => [], scan: async function* () {} },
     });

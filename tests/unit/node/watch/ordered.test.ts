@@ -34,8 +34,16 @@ type Scripted = Partial<Omit<VersionPage, 'head'>> & { readonly upTo: number; re
 function pageOf(puts: Record<string, number>, { head, ...rest }: Scripted, writtenAtMs = 1): VersionPage {
   const { revision = rest.upTo } = head;
   const versions = Object.entries(puts).map(([key, revision]) => ({
-    ...{ key: Buffer.from(key), revision, kind: KeyChange.Put, mark: Mark.Plain, value: emptyBytes, valueBytes: 0 },
-    ...{ writtenAtMs, expiresAtMs: 0, isLeased: false, isSuperseded: false },
+    key: Buffer.from(key),
+    revision,
+    kind: KeyChange.Put,
+    mark: Mark.Plain,
+    value: emptyBytes,
+    valueBytes: 0,
+    writtenAtMs,
+    expiresAtMs: 0,
+    isLeased: false,
+    isSuperseded: false,
   }));
   const usual = { shardRevision: revision, failoverNumber: 1, firstHead: revision, wallMs: 1 };
   return {

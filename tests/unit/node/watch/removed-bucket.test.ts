@@ -13,12 +13,19 @@ import { unsplit } from './layouts.js';
 const clock = new VirtualClock();
 const node = nodeId('n1');
 const watches = new Watches({
-  ...{ bus: new LocalBus(clock), clock, cluster: 'test', nodeId: node },
+  bus: new LocalBus(clock),
+  clock,
+  cluster: 'test',
+  nodeId: node,
   own: { ask: () => {} },
   map: {
-    ...{ level: newestFeatureLevel, ...unsplit([1 as ShardId]) },
-    ...{ isRemoved: ({ id }) => id === 7, follows: () => false },
-    ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
+    level: newestFeatureLevel,
+    ...unsplit([1 as ShardId]),
+    isRemoved: ({ id }) => id === 7,
+    follows: () => false,
+    leaderOf: () => node,
+    replicasOf: () => [node],
+    followLeaders: () => {},
   },
   client: { getMany: async () => [], scan: async function* () {} },
 });

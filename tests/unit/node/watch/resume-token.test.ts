@@ -64,7 +64,12 @@ test('any malformed token is BAD_REQUEST', (t) => {
 });
 
 const ofNothing: Place = {
-  ...{ bucketId: 1, selection: 1, since: [], ahead: undefined, isTold: true, reading: undefined },
+  bucketId: 1,
+  selection: 1,
+  since: [],
+  ahead: undefined,
+  isTold: true,
+  reading: undefined,
 };
 
 test('a prefix, a key and another cluster have numbers of their own', (t) => {

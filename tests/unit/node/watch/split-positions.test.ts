@@ -10,7 +10,12 @@ import { afterSplits } from '../../../../src/node/watch/split-positions.js';
 /** The cluster was bootstrapped with shards 1 and 2. Shard 3 was split off 1, and then shard 4. */
 const shards = [1, 4, 3, 2] as ShardId[];
 const placeAt = (since: readonly number[], more: Partial<Place> = {}): Place => ({
-  ...{ bucketId: 1, selection: 7, since, ahead: undefined, isTold: true, reading: undefined },
+  bucketId: 1,
+  selection: 7,
+  since,
+  ahead: undefined,
+  isTold: true,
+  reading: undefined,
   ...more,
 });
 
@@ -33,7 +38,9 @@ test('changes that were sent ahead in a split shard are requested from its leade
 test('a backfill resumes, but not from the middle of the removals of a split shard', (t) => {
   const readingAt = (shard: number) => ({ targets: [15, 25], removals: { shard, revision: 12 }, last: undefined });
   t.deepEqual(afterSplits(placeAt([10, 20], { reading: readingAt(1) }), shards, 2).place?.reading, {
-    ...{ targets: [15, 15, 15, 25], removals: { shard: 3, revision: 12 }, last: undefined },
+    targets: [15, 15, 15, 25],
+    removals: { shard: 3, revision: 12 },
+    last: undefined,
   });
   t.is(afterSplits(placeAt([10, 20], { reading: readingAt(0) }), shards, 2).place, undefined);
 });

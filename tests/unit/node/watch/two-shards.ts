@@ -58,12 +58,19 @@ export class Shards {
   private waiting: (() => boolean)[] = [];
 
   readonly watches = new Watches({
-    ...{ bus: new LocalBus(this.clock), clock: this.clock, cluster: 'test', nodeId: node },
+    bus: new LocalBus(this.clock),
+    clock: this.clock,
+    cluster: 'test',
+    nodeId: node,
     own: { ask: (request, done) => this.ask(request, done) },
     map: {
       level: newestFeatureLevel,
-      ...{ ...unsplit([1, 2] as ShardId[]), isRemoved: () => false, follows: () => false },
-      ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
+      ...unsplit([1, 2] as ShardId[]),
+      isRemoved: () => false,
+      follows: () => false,
+      leaderOf: () => node,
+      replicasOf: () => [node],
+      followLeaders: () => {},
     },
     client: {
       getMany: async (_, keys) => {

@@ -49,7 +49,9 @@ const codecs: Readonly<Record<string, Codec>> = {
       message: fc.string(),
       pairs: list(
         fc.record({
-          ...{ key: bytes, value: bytes, revision: number },
+          key: bytes,
+          value: bytes,
+          revision: number,
           beside: fc.option(fc.record({ values: list(bytes) })),
         }),
       ),

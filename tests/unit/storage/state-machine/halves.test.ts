@@ -184,7 +184,9 @@ test('a split gathers parked sessions into few batches, however short the pages 
   const fixture = await StoreFixture.start({ sessions: { maxSessions: 1, maxOutcomes: 10, idleMs: 3_600_000 } });
   const { engine, store } = fixture;
   const write = (at: number): EntrySpec => ({
-    ...{ featureLevel, client: String(at).padStart(8, '0'), ackedBelow: 1 },
+    featureLevel,
+    client: String(at).padStart(8, '0'),
+    ackedBelow: 1,
     commands: [{ key: keys.find(isInHalf) as string, value: 'x', sequence: 1 }],
   });
   for (let at = 1; at <= 50; at++) await fixture.apply(write(at));

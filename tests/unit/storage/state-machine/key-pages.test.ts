@@ -19,11 +19,14 @@ import { until } from '../../../support/until.js';
 
 const featureLevel = newestFeatureLevel;
 const records = ['a', 'b', 'c'].map((key, at) => ({
-  ...{ key: Buffer.from(key), value: Buffer.from('v'.repeat(300 * at)) },
-  ...{ revision: 30 - at, expiresAtMs: 5000 * at },
+  key: Buffer.from(key),
+  value: Buffer.from('v'.repeat(300 * at)),
+  revision: 30 - at,
+  expiresAtMs: 5000 * at,
 }));
 const pageOf = (kind: CommandKind): CommandSpec => ({
-  ...{ kind, key: 'a' },
+  kind,
+  key: 'a',
   value: encodeKeyPage(records, kind === CommandKind.RestorePage).toString('latin1'),
 });
 

@@ -27,7 +27,9 @@ const name = { bucketId: bucket, key: Buffer.from('k') };
 const attempt = Buffer.from('attempt1');
 
 const step = (fields: Partial<TransactionStep>): CommandSpec => ({
-  ...{ kind: CommandKind.Transaction, key: 'k', maxOldValueBytes: 100_000 },
+  kind: CommandKind.Transaction,
+  key: 'k',
+  maxOldValueBytes: 100_000,
   value: encodeStep({ kind: StepKind.Transact, ...fields }).toString('latin1'),
 });
 const does = (kind: OperationKind, maxVersions = 0) => [
@@ -37,7 +39,8 @@ const compares = (part: ComparedPart) => [
   { ...name, part, operator: ComparisonOperator.Equal, revision: 1, value: Buffer.from(value) },
 ];
 const uniqueRule: CommandSpec = {
-  ...{ kind: CommandKind.UniqueFields, key: '' },
+  kind: CommandKind.UniqueFields,
+  key: '',
   value: encodeUniqueRule({ epoch: 1, indexes: [{ id: 1, on: '$.email' }] }).toString(),
 };
 const keepsEmail: CommandSpec = { key: 'k', value: '{"email":"a@x"}' };

@@ -96,7 +96,10 @@ test('settling many attempts passes over the locks once', (t) => {
         looks++;
         return attemptNumber(at);
       },
-      ...{ home, sinceMs: 5, thenPlan: plan, elsePlan: null },
+      home,
+      sinceMs: 5,
+      thenPlan: plan,
+      elsePlan: null,
     });
   const keysOf = (at: number): string =>
     table

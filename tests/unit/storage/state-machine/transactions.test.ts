@@ -24,13 +24,21 @@ const level = 7;
 const name = (key: string) => ({ bucketId: bucket, key: Buffer.from(key) });
 
 const operation = (kind: OperationKind, key: string, value = '', place = 0) => ({
-  ...{ ...name(key), kind, value: Buffer.from(value), place },
-  ...{ ttlMs: 0, maxValueBytes: 100, maxVersions: 0 },
+  ...name(key),
+  kind,
+  value: Buffer.from(value),
+  place,
+  ttlMs: 0,
+  maxValueBytes: 100,
+  maxVersions: 0,
 });
 
 const revisionIs = (key: string, revision: number) => ({
   ...name(key),
-  ...{ part: ComparedPart.Revision, operator: ComparisonOperator.Equal, revision, value: emptyBytes },
+  part: ComparedPart.Revision,
+  operator: ComparisonOperator.Equal,
+  revision,
+  value: emptyBytes,
 });
 
 /** Attempt ids and request ids have eight characters. */
@@ -55,7 +63,10 @@ class Shard {
     const value = encodeStep(step).toString('latin1');
     const spec = { kind: CommandKind.Transaction, key, value, sequence: 1, maxOldValueBytes: 1000 };
     const [outcome] = await this.fixture.apply({
-      ...{ featureLevel: level, timeMs, client: client.padEnd(8, '-'), ackedBelow: 0 },
+      featureLevel: level,
+      timeMs,
+      client: client.padEnd(8, '-'),
+      ackedBelow: 0,
       commands: [spec],
     });
     return outcome as Outcome;
@@ -145,8 +156,13 @@ test('the primary shard decides once per attempt, and once per request', async (
   const { fixture } = shard;
   const decide = (id: string, request: string) =>
     shard.answer(id, 'a', {
-      ...{ kind: StepKind.Decide, attempt: attempt(id), requestClient: attempt(request), requestSequence: 1 },
-      ...{ notAfterMs: 5000, othersHold: true, keys: [name('far')] },
+      kind: StepKind.Decide,
+      attempt: attempt(id),
+      requestClient: attempt(request),
+      requestSequence: 1,
+      notAfterMs: 5000,
+      othersHold: true,
+      keys: [name('far')],
       thenDo: [operation(OperationKind.Increment, 'a', '1')],
     });
   const abort = (id: string) => shard.answer(id, 'a', { kind: StepKind.Abort, attempt: attempt(id) });
@@ -185,8 +201,13 @@ test('an aborted attempt is never decided, though the clock jumped ahead by hour
   t.like(await abort('other', 24 * 3_600_000), { status: TransactionStatus.Aborted });
   const decide = (id: string) =>
     shard.answer(id, 'a', {
-      ...{ kind: StepKind.Decide, attempt: attempt(id), requestClient: attempt(`r${id}`), requestSequence: 1 },
-      ...{ notAfterMs: 5000, othersHold: true, thenDo: [operation(OperationKind.Put, 'a', id)] },
+      kind: StepKind.Decide,
+      attempt: attempt(id),
+      requestClient: attempt(`r${id}`),
+      requestSequence: 1,
+      notAfterMs: 5000,
+      othersHold: true,
+      thenDo: [operation(OperationKind.Put, 'a', id)],
     });
   t.like(await decide('late'), { status: TransactionStatus.Aborted });
   t.is(await shard.fixture.text('a'), '5');

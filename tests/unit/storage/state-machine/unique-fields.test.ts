@@ -18,7 +18,8 @@ import { bucket, StoreFixture } from '../../../support/store-fixture.js';
 const notUnique = codeNumber('NOT_UNIQUE');
 const email = (address: string, more = '') => `{"email":"${address}"${more}}`;
 const rule = (epoch: number, ...paths: readonly string[]) => ({
-  ...{ kind: CommandKind.UniqueFields, key: '' },
+  kind: CommandKind.UniqueFields,
+  key: '',
   value: encodeUniqueRule({ epoch, indexes: paths.map((on, id) => ({ id, on })) }).toString(),
 });
 
@@ -73,8 +74,15 @@ test('a transaction states for each write whether uniqueness was checked', async
   const { fixture, codes } = await start();
   await codes(rule(5, '$.email'));
   const put = (isUnique: boolean) => ({
-    ...{ kind: OperationKind.Put, bucketId: bucket, key: Buffer.from('anna'), value: Buffer.from(email('a@x')) },
-    ...{ ttlMs: 0, place: 0, maxValueBytes: 0, maxVersions: 0, isUnique },
+    kind: OperationKind.Put,
+    bucketId: bucket,
+    key: Buffer.from('anna'),
+    value: Buffer.from(email('a@x')),
+    ttlMs: 0,
+    place: 0,
+    maxValueBytes: 0,
+    maxVersions: 0,
+    isUnique,
   });
   for (const isUnique of [false, true]) {
     const value = encodeStep({ kind: StepKind.Transact, thenDo: [put(isUnique)] }).toString('latin1');
@@ -103,8 +111,15 @@ test('from level 15 on a key gets no new element in a list that is longer than t
   );
   // As a client of release 0.2 sends it, which has checked the first 256.
   const put = {
-    ...{ kind: OperationKind.Put, bucketId: bucket, key: Buffer.from('anna'), value: Buffer.from(list(257)) },
-    ...{ ttlMs: 0, place: 0, maxValueBytes: 0, maxVersions: 0, isUnique: true },
+    kind: OperationKind.Put,
+    bucketId: bucket,
+    key: Buffer.from('anna'),
+    value: Buffer.from(list(257)),
+    ttlMs: 0,
+    place: 0,
+    maxValueBytes: 0,
+    maxVersions: 0,
+    isUnique: true,
   };
   const value = encodeStep({ kind: StepKind.Transact, thenDo: [put] }).toString('latin1');
   const command = { kind: CommandKind.Transaction, key: 'anna', value, sequence: 1, maxOldValueBytes: 1000 };

@@ -12,11 +12,20 @@ const prefix = orderedPrefix(1);
 const on = (key: string) => ({ bucketId: 2, key: `${prefix.toString('latin1')}${key}`, maxVersions: 3 });
 const purge = (key: string, expiresAtMs: number): CommandSpec => ({
   ...on(key),
-  ...{ kind: CommandKind.Delete, value: String.fromCharCode(Mark.Transient), expiresAtMs },
+  kind: CommandKind.Delete,
+  value: String.fromCharCode(Mark.Transient),
+  expiresAtMs,
 });
 const everything = {
-  ...{ bucketId: bucketId(2), prefix, isExact: false, after: 0, retainedUpTo: Number.MAX_SAFE_INTEGER },
-  ...{ isNewestOnly: false, withoutValues: false, maxCount: 100, maxBytes: 100_000 },
+  bucketId: bucketId(2),
+  prefix,
+  isExact: false,
+  after: 0,
+  retainedUpTo: Number.MAX_SAFE_INTEGER,
+  isNewestOnly: false,
+  withoutValues: false,
+  maxCount: 100,
+  maxBytes: 100_000,
 };
 
 const versionsIn = async ({ store }: StoreFixture, read = {}) =>

@@ -242,7 +242,11 @@ test('versions of a removed key expire after another TTL of the bucket, also if 
     await fixture.sync();
     const found = await fixture.store.hints.due(nowMs, undefined, 100);
     const commands = found.map(({ key, expiresAtMs }) => ({
-      ...{ key: key.toString(), kind: CommandKind.Reclaim, expiresAtMs, maxVersions: 3, versionsTtlMs: ttlMs },
+      key: key.toString(),
+      kind: CommandKind.Reclaim,
+      expiresAtMs,
+      maxVersions: 3,
+      versionsTtlMs: ttlMs,
     }));
     if (commands.length > 0) await fixture.apply({ featureLevel, timeMs: nowMs, commands });
     return commands.length;

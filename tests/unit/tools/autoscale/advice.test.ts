@@ -51,8 +51,11 @@ test('too few shards limit the node count, and more shards are advised', (t) => 
 
 test('a split is advised for a shard that overloads a node, unless one hot key is the cause', (t) => {
   const shards = [0.9, 0.1, 0.1].map((hottestShare, at) => ({
-    ...{ shardId: shardId(at + 1), operationsPerSecond: at < 2 ? 1500 : 900 },
-    ...{ hottestShare, writesPerSecond: 0, bytes: null },
+    shardId: shardId(at + 1),
+    operationsPerSecond: at < 2 ? 1500 : 900,
+    hottestShare,
+    writesPerSecond: 0,
+    bytes: null,
   }));
   const { hints } = adviceFor(seenWith(nodes(5), 4000, { shards }), byOperations);
   t.is(hints.length, 2);

@@ -12,8 +12,14 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 import { seenWith } from './seen.js';
 
 const policy: Policy = {
-  ...{ minNodes: 3, maxNodes: 5, targets: { operationsPerSecond: 1000 }, prefix: 'auto', zones: [] },
-  ...{ growAfterMs: 10_000, shrinkAfterMs: 30_000, stepTimeoutMs: 20_000 },
+  minNodes: 3,
+  maxNodes: 5,
+  targets: { operationsPerSecond: 1000 },
+  prefix: 'auto',
+  zones: [],
+  growAfterMs: 10_000,
+  shrinkAfterMs: 30_000,
+  stepTimeoutMs: 20_000,
 };
 const bootMs = 3000;
 const moveMs = 5000;
@@ -134,8 +140,14 @@ test('nodes join up to the maximum as load rises, and are drained, removed and t
   t.regex(fixture.said.at(-1) as string, /5 is the maximum/);
   await fixture.run(200, 0);
   t.deepEqual(fixture.done, [
-    ...['add auto-1', 'add auto-2'],
-    ...['drain auto-2', 'decommission auto-2', 'remove auto-2', 'drain auto-1', 'decommission auto-1', 'remove auto-1'],
+    'add auto-1',
+    'add auto-2',
+    'drain auto-2',
+    'decommission auto-2',
+    'remove auto-2',
+    'drain auto-1',
+    'decommission auto-1',
+    'remove auto-1',
   ]);
 });
 

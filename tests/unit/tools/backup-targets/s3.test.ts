@@ -69,8 +69,14 @@ const page = '<!DOCTYPE html>\n<html><body>Welcome</body></html>';
 test('every operation survives a transient failure', async (t) => {
   const { server, files, replace } = await setUp(t);
   const failures: readonly Respond[] = [
-    ...[refuse(503, 'SlowDown'), refuse(500, 'InternalError'), respond(502, page), respond(429), respond(408)],
-    ...[refuse(400, 'RequestTimeout'), refuse(409, 'OperationAborted'), refuse(400, 'BadDigest')],
+    refuse(503, 'SlowDown'),
+    refuse(500, 'InternalError'),
+    respond(502, page),
+    respond(429),
+    respond(408),
+    refuse(400, 'RequestTimeout'),
+    refuse(409, 'OperationAborted'),
+    refuse(400, 'BadDigest'),
     (response) => response.socket?.resetAndDestroy(),
     (response) => response.writeHead(200, { 'content-length': 100 }).write('cut', () => response.destroy()),
     (response) => response.writeHead(200).write('cut', () => response.destroy()),

@@ -26,7 +26,10 @@ function setUp(t: ExecutionContext, clusterId: string | undefined) {
     for (const key of keys) cluster.write(key, '');
   };
   return {
-    ...{ cluster, files, store, write },
+    cluster,
+    files,
+    store,
+    write,
     backUp(keys: string, name = 'test') {
       write(keys);
       return cluster.create(store, { isFull: true, cluster: name });

@@ -46,7 +46,13 @@ async function archived(seed: number): Promise<MemoryStorage> {
   const store = new MemoryStorage(100_000_000);
   const backup = 'first';
   const about = (id: string, takenAtMs: number, buckets: readonly number[]) => ({
-    ...{ format: 'ringraft-backup' as const, version: 1, id, cluster: 'test', takenAtMs, shards: 1, revision: 1 },
+    format: 'ringraft-backup' as const,
+    version: 1,
+    id,
+    cluster: 'test',
+    takenAtMs,
+    shards: 1,
+    revision: 1,
     buckets: buckets.map(bucketOf),
   });
   const keys = Array.from({ length: 9 }, (_, at) => ({ bucket: old, key: `key-${at}`, value: 'first' }));

@@ -151,7 +151,10 @@ class Run {
     const spec = { kind: CommandKind.Transaction, key, value: encodeStep(step).toString('latin1') };
     const commands = [{ ...spec, sequence: 1, maxOldValueBytes: 1000 }];
     await this.fixture.apply({
-      ...{ timeMs: this.timeMs, featureLevel: newestFeatureLevel, client, ackedBelow: 0 },
+      timeMs: this.timeMs,
+      featureLevel: newestFeatureLevel,
+      client,
+      ackedBelow: 0,
       commands,
     });
   }
@@ -179,7 +182,8 @@ class Run {
     const operation = { ...name(bucket, key), kind, value: Buffer.from(`t${this.number}`), place: 0, ttlMs: 0 };
     await this.step(key, {
       kind: StepKind.Prepare,
-      ...{ attempt: Buffer.from(attempt), home: name(plain, 'home') },
+      attempt: Buffer.from(attempt),
+      home: name(plain, 'home'),
       thenDo: [{ ...operation, maxValueBytes: 100, maxVersions }],
     });
     this.attempts.set(attempt, { bucket, key, isDecided: false });

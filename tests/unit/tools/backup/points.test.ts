@@ -15,8 +15,16 @@ const startMs = Date.parse('2026-12-18T10:00:00.400Z');
 const none = { newest: 0, daily: 0, weekly: 0, monthly: 0 };
 
 const manifestAt = (id: string, takenAtMs: number, bases?: readonly string[]): Manifest => ({
-  ...{ format: 'ringraft-backup', version: 1, id, cluster: 'test', takenAtMs, shards: 1, revision: 1 },
-  ...{ buckets: [], files: [], ...(bases === undefined ? {} : { bases }) },
+  format: 'ringraft-backup',
+  version: 1,
+  id,
+  cluster: 'test',
+  takenAtMs,
+  shards: 1,
+  revision: 1,
+  buckets: [],
+  files: [],
+  ...(bases === undefined ? {} : { bases }),
 });
 
 const idAt = (atMs: number): string => `${new Date(atMs).toISOString().slice(0, 19).replaceAll(':', '-')}Z`;
@@ -114,7 +122,8 @@ test('points taken during a backup are rebased on it, except those before its cu
       arc: [0, 2 ** 32] as const,
     }));
   const taken = pointsIn(await store.list('')).map(({ name, takenAtMs }, number) => ({
-    ...{ name, manifest: manifestAt(name, takenAtMs) },
+    name,
+    manifest: manifestAt(name, takenAtMs),
     copies: copiesAt(number * 10),
   }));
   const backup = manifestAt(idAt(startMs + 15 * secondMs), startMs + 15 * secondMs);
@@ -143,8 +152,8 @@ test('points taken during a backup are rebased on it, except those before its cu
 test('a point embeds its files', async (t) => {
   const memory = new MemoryStorage(1000);
   const files = [
-    { ...{ name: 'a', holds: 'keys' as const, records: 1, bytes: 3 }, sha256: '', buckets: [1] },
-    { ...{ name: 'b', holds: 'gone' as const, records: 1, bytes: 2 }, sha256: '', buckets: [1] },
+    { name: 'a', holds: 'keys' as const, records: 1, bytes: 3, sha256: '', buckets: [1] },
+    { name: 'b', holds: 'gone' as const, records: 1, bytes: 2, sha256: '', buckets: [1] },
   ];
   await memory.put(fileOf('x', 'a'), Buffer.from('one'));
   await memory.put(fileOf('x', 'b'), Buffer.from('22'));

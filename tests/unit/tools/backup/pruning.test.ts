@@ -72,7 +72,10 @@ test('an interrupted removal leaves nothing that counts as a backup, and the nex
   }
   let left = 2;
   const broken = {
-    ...{ shown: files.shown, get: files.get.bind(files), list: files.list.bind(files), put: files.put.bind(files) },
+    shown: files.shown,
+    get: files.get.bind(files),
+    list: files.list.bind(files),
+    put: files.put.bind(files),
     sizes: files.sizes.bind(files),
     async delete(name: string) {
       if (left-- === 0) throw new Error('broken off');

@@ -71,7 +71,10 @@ export class ScriptedCluster {
   private get map() {
     const { generation, clusterId } = this;
     return {
-      ...{ ...map, replication: 3, foundedAtMs: this.foundedAtMs, buckets: [...map.buckets, ...this.moreBuckets] },
+      ...map,
+      replication: 3,
+      foundedAtMs: this.foundedAtMs,
+      buckets: [...map.buckets, ...this.moreBuckets],
       ...(generation > 0 && { recovery: { generation } }),
       ...(clusterId !== undefined && { lineage: { cluster: clusterId, buckets: {}, removed: [] } }),
     };

@@ -11,8 +11,10 @@ const clientOf = () => {
   return client;
 };
 const key = (text: string, readsPerSecond: number, writesPerSecond: number) => ({
-  ...{ bucketId: 1, key: Buffer.from(text).toString('base64') },
-  ...{ readsPerSecond, writesPerSecond },
+  bucketId: 1,
+  key: Buffer.from(text).toString('base64'),
+  readsPerSecond,
+  writesPerSecond,
 });
 
 test('hot combines the keys of all nodes, and gives advice when one stands out', async (t) => {

@@ -176,21 +176,18 @@ test('options come from KVCTL_ variables, and flags take precedence', async (t) 
 // Serial, because environment variables are shared by the whole process.
 test.serial('variables that only look like options break no command', async (t) => {
   const others = {
-    ...{
-      KVCTL: '/usr/local/bin/kvctl',
-      KVCTL_: 'x',
-      KVCTLX: 'x',
-      KVCTL_HOME: '/opt',
-      KVCTL_VERSION: '1.2',
-      KVCTL_HELP: 'true',
-    },
-    ...{
-      KVCTL_SERVICE_HOST: '10.0.0.1',
-      KVCTL_PORT: 'tcp://10.0.0.1:80',
-      KVCTL_KEY: 'other',
-      KVCTL_TTL: '1h',
-      KVCTL__: 'x',
-    },
+    KVCTL: '/usr/local/bin/kvctl',
+    KVCTL_: 'x',
+    KVCTLX: 'x',
+    KVCTL_HOME: '/opt',
+    KVCTL_VERSION: '1.2',
+    KVCTL_HELP: 'true',
+
+    KVCTL_SERVICE_HOST: '10.0.0.1',
+    KVCTL_PORT: 'tcp://10.0.0.1:80',
+    KVCTL_KEY: 'other',
+    KVCTL_TTL: '1h',
+    KVCTL__: 'x',
   };
   Object.assign(process.env, others);
   try {

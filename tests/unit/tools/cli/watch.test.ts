@@ -13,13 +13,24 @@ const directory = mkdtempSync(join(tmpdir(), 'ringraft watch '));
 test.after.always(() => rmSync(directory, { recursive: true, force: true }));
 
 const put = (key: string, value: string | Buffer, revision: number): WatchedChange => ({
-  ...{ op: 'put', key: Buffer.from(key), value: Buffer.from(value), revision, expiresAtMs: 0 },
+  op: 'put',
+  key: Buffer.from(key),
+  value: Buffer.from(value),
+  revision,
+  expiresAtMs: 0,
 });
 const gone = (op: 'del' | 'expire', key: string, revision: number): WatchedChange => ({
-  ...{ op, key: Buffer.from(key), value: undefined, revision, expiresAtMs: 0 },
+  op,
+  key: Buffer.from(key),
+  value: undefined,
+  revision,
+  expiresAtMs: 0,
 });
 const page = (since: string, changes: readonly WatchedChange[], more: Partial<ChangePage> = {}): ChangePage => ({
-  ...{ changes, since, isCaughtUp: true, isReset: false },
+  changes,
+  since,
+  isCaughtUp: true,
+  isReset: false,
   ...more,
 });
 

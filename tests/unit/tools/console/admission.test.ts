@@ -4,7 +4,9 @@ import { admit, type RequestHead } from '../../../../src/tools/console/admission
 
 const token = 'secret';
 const asked = (fields: Partial<RequestHead> = {}): RequestHead => ({
-  ...{ url: '/secret/keys?prefix=a%20b', host: '127.0.0.1:8080', origin: undefined },
+  url: '/secret/keys?prefix=a%20b',
+  host: '127.0.0.1:8080',
+  origin: undefined,
   ...fields,
 });
 

@@ -8,11 +8,17 @@ import { FakeClient, hastyClock } from '../../../support/fake-client.js';
 import { aBucket, aClusterMap } from '../../../support/maps.js';
 
 const put = (key: string, value: string | undefined): WatchedChange => ({
-  ...{ op: 'put', key: Buffer.from(key), revision: 1, expiresAtMs: 0 },
+  op: 'put',
+  key: Buffer.from(key),
+  revision: 1,
+  expiresAtMs: 0,
   value: value === undefined ? undefined : Buffer.from(value),
 });
 const page = (changes: readonly WatchedChange[], more: Partial<ChangePage> = {}): ChangePage => ({
-  ...{ changes, since: '', isCaughtUp: true, isReset: false },
+  changes,
+  since: '',
+  isCaughtUp: true,
+  isReset: false,
   ...more,
 });
 

@@ -60,7 +60,9 @@ test('long lists of leases and locks are cut, and say how long they are', async 
   for (const key of line) await client.put(bucket, key, '{}');
   grant(client, [...line, ...numbers.flatMap((at) => [`lease${at}`, place(`{${at}}/lock`, '1')])]);
   t.like(await get('leases', { bucket }), {
-    ...{ lockCount: 211, leaseCount: 210, leases: { length: 200 } },
+    lockCount: 211,
+    leaseCount: 210,
+    leases: { length: 200 },
     locks: { length: 50, 0: { holders: 1, waiters: 209, queue: { length: 20 } } },
   });
 });

@@ -11,8 +11,15 @@ import { aNodeView, aView } from '../../../support/views.js';
 
 /** The facts that a node reports about itself, in every version. */
 const aFacts = {
-  ...{ version: '1', zone: 'z', weight: 1, groups: 3, leaders: 1 },
-  ...{ diskFreeBytes: null, diskUsedBytes: null, mapEpoch: 1, startedAtMs: 1 },
+  version: '1',
+  zone: 'z',
+  weight: 1,
+  groups: 3,
+  leaders: 1,
+  diskFreeBytes: null,
+  diskUsedBytes: null,
+  mapEpoch: 1,
+  startedAtMs: 1,
 };
 const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
 

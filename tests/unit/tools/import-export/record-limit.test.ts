@@ -15,8 +15,14 @@ import { FakeClient, kvctl } from '../../../support/fake-client.js';
 const chunkBytes = 64 * 1024;
 
 const usual: ImportOptions = {
-  ...{ format: undefined, path: undefined, encoding: undefined, redisDatabase: undefined },
-  ...{ keyEncoding: 'utf8', valueEncoding: 'utf8', nowMs: 1000, note: () => {} },
+  format: undefined,
+  path: undefined,
+  encoding: undefined,
+  redisDatabase: undefined,
+  keyEncoding: 'utf8',
+  valueEncoding: 'utf8',
+  nowMs: 1000,
+  note: () => {},
 };
 
 async function* inChunks(bytes: Buffer): AsyncGenerator<Buffer> {
@@ -131,8 +137,22 @@ test('a Redis key beyond the limit is a bad record, and does not end an import t
   const [string, list, database] = [Buffer.of(0), Buffer.of(1), (id: number) => Buffer.of(254, id)];
   for (const key of [stringOf('k'.repeat(1 + 264 * runs)), packed]) {
     const dump = Buffer.concat([
-      ...[Buffer.from('REDIS0004'), string, key, stringOf('v'), list, key, Buffer.of(1), stringOf('item')],
-      ...[string, stringOf('small'), stringOf('v'), database(1), string, key, stringOf('v'), Buffer.of(255)],
+      Buffer.from('REDIS0004'),
+      string,
+      key,
+      stringOf('v'),
+      list,
+      key,
+      Buffer.of(1),
+      stringOf('item'),
+      string,
+      stringOf('small'),
+      stringOf('v'),
+      database(1),
+      string,
+      key,
+      stringOf('v'),
+      Buffer.of(255),
     ]);
     const [long, ...others] = await recordsOf(inChunks(dump));
     t.like(long, { source: JSON.stringify({ key: 'k'.repeat(65_536), keyBytes: 10_560_001, valueBytes: 1 }) });

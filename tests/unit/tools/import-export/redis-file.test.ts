@@ -117,10 +117,21 @@ test('TTLs are imported, in seconds and in milliseconds, and apply only to their
 test('values of other types are skipped and counted by type', async (t) => {
   const pair = [text('a'), text('b')];
   const stream = [
-    ...[lengths(1), text('id'), text('entries')],
-    ...[lengths(1, 1, 0, 1, 0, 0, 0, 1), lengths(1), text('group'), lengths(1, 0, 1)],
-    ...[lengths(1), Buffer.alloc(16 + 8, 7), lengths(1)],
-    ...[lengths(1), text('consumer'), Buffer.alloc(16, 7), lengths(1), Buffer.alloc(16, 7)],
+    lengths(1),
+    text('id'),
+    text('entries'),
+    lengths(1, 1, 0, 1, 0, 0, 0, 1),
+    lengths(1),
+    text('group'),
+    lengths(1, 0, 1),
+    lengths(1),
+    Buffer.alloc(16 + 8, 7),
+    lengths(1),
+    lengths(1),
+    text('consumer'),
+    Buffer.alloc(16, 7),
+    lengths(1),
+    Buffer.alloc(16, 7),
   ];
   const { code, err, stored } = await imported(
     saved(

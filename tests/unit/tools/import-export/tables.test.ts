@@ -259,7 +259,9 @@ test('what a CSV library writes is split into the same cells, wherever the text 
 test('an export quotes as other writers of CSV and JSON do', (t) => {
   const text = fc.string({ unit: fc.constantFrom(...'a ,;\t"\\\r\n\0\x7f\u00e9\ufffd\ufeff') });
   const options = {
-    ...{ withRevisions: false, withSiblings: false, isBare: true },
+    withRevisions: false,
+    withSiblings: false,
+    isBare: true,
     ...({ keyEncoding: 'utf8', valueEncoding: 'utf8' } as const),
   };
   fc.assert(

@@ -13,11 +13,16 @@ await initHash();
 const names = ['n1', 'n2', 'n3', 'n4'];
 const map = {
   ...foundingMap({
-    ...{ cluster: 'test', shards: 1, replication: 3, management: usualSettings, raft: usualTimings },
+    cluster: 'test',
+    shards: 1,
+    replication: 3,
+    management: usualSettings,
+    raft: usualTimings,
     nodes: names.map((id) => ({ id, zone: 'z', weight: 1 })),
     buckets: [{ name: 'default', id: 1 }],
   } as never),
-  ...{ epoch: 7, level: 15 },
+  epoch: 7,
+  level: 15,
 };
 
 /** Node `nX` has replica X of shard 1. */
@@ -26,9 +31,21 @@ function planOf(replicas: Readonly<Record<string, object>>, surveyedMap: object 
     const { voters = [1, 2, 3], outgoing = [], ...rest } = facts as { voters?: number[]; outgoing?: number[] };
     const nodes = Object.fromEntries(names.map((name, at) => [at + 1, name]));
     const replica = {
-      ...{ shardId: 1, replicaId: names.indexOf(nodeId) + 1, term: 2, lastIndex: 10, lastTerm: 2, lastWriteMs: 0 },
-      ...{ revision: 5, arcEnd: 2 ** 32, isDamaged: false, splitsInto: 0, lastBucketId: 1, droppedBuckets: [] },
-      ...{ prepared: [], preparedCount: 0, configuration: { voters, outgoing, learners: [], learnersNext: [], nodes } },
+      shardId: 1,
+      replicaId: names.indexOf(nodeId) + 1,
+      term: 2,
+      lastIndex: 10,
+      lastTerm: 2,
+      lastWriteMs: 0,
+      revision: 5,
+      arcEnd: 2 ** 32,
+      isDamaged: false,
+      splitsInto: 0,
+      lastBucketId: 1,
+      droppedBuckets: [],
+      prepared: [],
+      preparedCount: 0,
+      configuration: { voters, outgoing, learners: [], learnersNext: [], nodes },
     };
     return { nodeId, incarnation: 1, replicas: [{ ...replica, ...rest }] };
   });

@@ -66,7 +66,9 @@ function recordingClient(accesses: Access[]): RingraftClient {
     throw stopped;
   };
   const ofOperation = (method: string, bucket: string, { op, key }: Operation): Access => ({
-    ...{ method, bucket, key: String(key) },
+    method,
+    bucket,
+    key: String(key),
     isWrite: !readMethods.has(op),
   });
   const ofKey = (op: string) => async (bucket: string, key: Buffer) => stop(ofOperation(op, bucket, { op, key }));
@@ -113,7 +115,10 @@ function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }:
   } as unknown as Bus;
   const client = recordingClient(accesses);
   const { responder } = startService(bus, client, {
-    ...{ prefix, cluster, version: '0', nodeId: nodeId('n1') },
+    prefix,
+    cluster,
+    version: '0',
+    nodeId: nodeId('n1'),
     watches: {
       shardCount: 1,
       ask: ({ bucket, selection }, asker) => {
@@ -280,7 +285,9 @@ test('only nodes receive requests, and only nodes send responses, announcements 
       .flatMap((subject) => subjectsOf(subject, tail));
     const ofNodes = [
       relay,
-      ...[raftSubject(cluster, nodeId('n1')), gossipSubject(cluster, nodeId('n1')), mapChangeSubject(cluster)],
+      raftSubject(cluster, nodeId('n1')),
+      gossipSubject(cluster, nodeId('n1')),
+      mapChangeSubject(cluster),
       ...[announcementRoot(subjectPrefix), '_INBOX.app.other'].map((root) => [root, ...tail].join('.')),
     ];
     const node = nodePermissions(roots);

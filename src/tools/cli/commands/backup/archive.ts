@@ -68,7 +68,13 @@ export const archive: Command = {
     const store = storageIn({ io }, args);
     const reporter = backupReporter(context, client, store.shown);
     const archiving = new Archive({
-      ...{ client, clock, signal, cluster, everyMs, random: systemRandom, store },
+      client,
+      clock,
+      signal,
+      cluster,
+      everyMs,
+      random: systemRandom,
+      store,
       allowsPlaintext: allowsPlaintext(args),
       warnOfPlaintext: (message) => context.warn(message),
       onPoint(point) {

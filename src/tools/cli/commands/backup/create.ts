@@ -67,7 +67,12 @@ export const create: Command = {
     try {
       const store = storageIn({ io }, args);
       const manifest = await createBackup({
-        ...{ client, clock, signal, cluster, random: systemRandom, store },
+        client,
+        clock,
+        signal,
+        cluster,
+        random: systemRandom,
+        store,
         isFull: flag(args, 'full'),
         allowsPlaintext: allowsPlaintext(args),
         warnOfPlaintext: (message) => context.warn(message),

@@ -70,8 +70,13 @@ function rowOf({ id, manifest, fault, points }: Shown): Row {
   const { takenAtMs, cluster, buckets, bases = [] } = manifest;
   const last = points.at(-1);
   return [
-    ...[id, formatTime(takenAtMs), cluster, buckets.length, bases[0] ?? ''],
-    ...[formatCount(keysIn(manifest)), formatBytes(bytesIn(manifest))],
+    id,
+    formatTime(takenAtMs),
+    cluster,
+    buckets.length,
+    bases[0] ?? '',
+    formatCount(keysIn(manifest)),
+    formatBytes(bytesIn(manifest)),
     ...(last === undefined ? ['', ''] : [formatCount(points.length), formatTime(last.takenAtMs)]),
   ];
 }

@@ -223,7 +223,9 @@ export const restore: Command = {
       throw new RingraftError('BAD_REQUEST', '--id cannot be combined with --at. Use one of them');
     const atMs = at === undefined ? Number.POSITIVE_INFINITY : parseLatestTime(at, '--at');
     const options = {
-      ...{ bucket, as, replaces: flag(args, 'replace') },
+      bucket,
+      as,
+      replaces: flag(args, 'replace'),
       prefix: prefix === undefined ? undefined : context.key(prefix),
     };
     const selector = optionalText(args, 'fromCluster');

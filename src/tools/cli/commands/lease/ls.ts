@@ -27,8 +27,11 @@ export const ls: Command = {
       await write(io.out, json({ bucket: args.bucket, leases: shown, silent }));
     } else {
       const rows = leases.map(({ name, revision, leftMs, grantedMs, keyCount }) => [
-        ...[context.keyText(name), String(revision)],
-        ...[formatAge(leftMs), formatAge(grantedMs), String(keyCount)],
+        context.keyText(name),
+        String(revision),
+        formatAge(leftMs),
+        formatAge(grantedMs),
+        String(keyCount),
       ]);
       await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));
     }

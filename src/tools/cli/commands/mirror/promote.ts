@@ -51,8 +51,14 @@ export const promote: Command = {
     const promoted = await promoteMirror(await orderPartsOf(context), bucket, options);
     const { epoch, isWhole, wholeMs, rules, duplicates, warnings } = promoted;
     const data = {
-      ...{ cluster: context.cluster, epoch, bucket: name, isWhole, ...(wholeMs > 0 && { wholeMs }) },
-      ...{ rules, duplicates: duplicates.map(({ named, ...found }) => ({ ...found, keys: named })), warnings },
+      cluster: context.cluster,
+      epoch,
+      bucket: name,
+      isWhole,
+      ...(wholeMs > 0 && { wholeMs }),
+      rules,
+      duplicates: duplicates.map(({ named, ...found }) => ({ ...found, keys: named })),
+      warnings,
     };
     const words = isWhole
       ? 'it has all that its source had'

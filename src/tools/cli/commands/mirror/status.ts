@@ -6,8 +6,12 @@ import { colorsFor, exitCodes, json, table, write } from '../../../terminal/inde
 import type { Command } from '../../frame/command.js';
 
 const columns = [
-  ...[{ name: 'BUCKET' }, { name: 'FOLLOWS' }, { name: 'STATE' }, { name: 'BEHIND', right: true }],
-  ...[{ name: 'CHANGES', right: true }, { name: 'NODE' }],
+  { name: 'BUCKET' },
+  { name: 'FOLLOWS' },
+  { name: 'STATE' },
+  { name: 'BEHIND', right: true },
+  { name: 'CHANGES', right: true },
+  { name: 'NODE' },
 ];
 
 const isShared = ({ bucket }: ShownMirror): boolean => bucket.merging !== undefined;
@@ -21,8 +25,12 @@ function rowOf(mirror: ShownMirror, nowMs: number): readonly string[] {
   const { bucket, status } = mirror;
   const behind = behindMs(mirror, nowMs);
   return [
-    ...[bucket.name, `${bucket.mirror.bucket} of ${bucket.mirror.from}`, stateOf(status)],
-    ...[behind === undefined ? '-' : formatAge(behind), formatCount(status?.changes ?? 0), status?.node ?? '-'],
+    bucket.name,
+    `${bucket.mirror.bucket} of ${bucket.mirror.from}`,
+    stateOf(status),
+    behind === undefined ? '-' : formatAge(behind),
+    formatCount(status?.changes ?? 0),
+    status?.node ?? '-',
   ];
 }
 
@@ -37,10 +45,14 @@ export const status: Command = {
     const exitCode = failing.length > 0 ? exitCodes.error : exitCodes.ok;
     if (context.args.output === 'json') {
       const shown = mirrors.map((mirror) => ({
-        ...{ bucket: mirror.bucket.name, ...{ from: mirror.bucket.mirror.from, source: mirror.bucket.mirror.bucket } },
-        ...{ state: stateOf(mirror.status), behindMs: behindMs(mirror, nowMs) ?? null },
+        bucket: mirror.bucket.name,
+        from: mirror.bucket.mirror.from,
+        source: mirror.bucket.mirror.bucket,
+        state: stateOf(mirror.status),
+        behindMs: behindMs(mirror, nowMs) ?? null,
         ...(isShared(mirror) && { otherBehindMs: otherBehindMs(mirror, nowMs) ?? null }),
-        ...{ changes: mirror.status?.changes ?? 0, node: mirror.status?.node ?? null },
+        changes: mirror.status?.changes ?? 0,
+        node: mirror.status?.node ?? null,
         ...(mirror.status?.problem !== undefined && { problem: mirror.status.problem }),
         ...(mirror.status?.isDiverged && { isDiverged: true }),
       }));

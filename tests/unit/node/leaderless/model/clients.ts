@@ -96,7 +96,13 @@ export class Clients {
     const mine = written.object.entries.filter((entry) => entry.actor === actor && entry.number === number);
     const isRegister = (entry: Entry): boolean => entry.kind === EntryKind.Register;
     const write: Write = {
-      ...{ actor, number, key, field, amount, replaces, mayReplace },
+      actor,
+      number,
+      key,
+      field,
+      amount,
+      replaces,
+      mayReplace,
       registers: new Map(mine.filter(isRegister).map((entry) => [entry.field, entry])),
       hasEntry: mine.some(({ isDeleted }) => !isDeleted),
       expires: hasTimeToLive,

@@ -26,8 +26,19 @@ const tickUs = 1_000_000;
 
 /** The relative frequency of each event. */
 const usualWeights = {
-  ...{ write: 440, read: 60, late: 100, repair: 150, fill: 50, crash: 30, damage: 15, replace: 20 },
-  ...{ cut: 30, letGo: 60, tidy: 40, tell: 30, remove: 10 },
+  write: 440,
+  read: 60,
+  late: 100,
+  repair: 150,
+  fill: 50,
+  crash: 30,
+  damage: 15,
+  replace: 20,
+  cut: 30,
+  letGo: 60,
+  tidy: 40,
+  tell: 30,
+  remove: 10,
 };
 export type Happening = keyof typeof usualWeights;
 /** Multipliers for the usual frequencies. */

@@ -25,8 +25,11 @@ export type SiteRules = Rules & {
 const asTheyAre: SiteRules = {
   ...rulesAsTheyAre,
   tellsDeletions: true,
-  ...{ noPlaceAfterData: false, takesOldPages: false },
-  ...{ waitsForNoNode: false, waitsForNoSite: false, forgetsWhatChanged: false },
+  noPlaceAfterData: false,
+  takesOldPages: false,
+  waitsForNoNode: false,
+  waitsForNoSite: false,
+  forgetsWhatChanged: false,
   focus: {},
   steps: 80,
 };

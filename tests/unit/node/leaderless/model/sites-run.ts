@@ -65,8 +65,21 @@ type Site = {
 };
 
 const usualWeights = {
-  ...{ write: 440, read: 60, late: 80, repair: 140, fill: 20, crash: 30, cut: 30, tidy: 40 },
-  ...{ follow: 160, again: 40, link: 20, join: 40, settle: 120, forget: 120, letGo: 60 },
+  write: 440,
+  read: 60,
+  late: 80,
+  repair: 140,
+  fill: 20,
+  crash: 30,
+  cut: 30,
+  tidy: 40,
+  follow: 160,
+  again: 40,
+  link: 20,
+  join: 40,
+  settle: 120,
+  forget: 120,
+  letGo: 60,
 };
 export type SiteHappening = keyof typeof usualWeights;
 
